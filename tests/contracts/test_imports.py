@@ -48,6 +48,8 @@ NEVER = {
 }
 # A data set has labels, and the readers of labels open its files. No two of their modules import each other.
 PARTNERS = {"data", "labels"}
+# A migration counts as a part of the unit whose files it converts. Only that of pickles is at the bottom.
+MIGRATIONS = {"paths": "runs"}
 
 LEVEL = {unit: level for level, row in enumerate(LAYERS) for unit in row}
 UNITS = {path.stem for path in PACKAGE.iterdir() if path.suffix == ".py" or (path / "__init__.py").exists()}
@@ -55,6 +57,8 @@ UNITS.add("labels/record")
 
 
 def unit_of(name):
+    if len(name) > 1 and name[0] == "migrations":
+        return MIGRATIONS.get(name[1], "migrations")
     return next((unit for unit in ("/".join(name[:2]), *name[:1]) if unit in UNITS), "__init__")
 
 

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from copy import deepcopy
 from dataclasses import dataclass, replace
-from functools import cache, cached_property
+from functools import cache, cached_property, partial
 from pathlib import Path
 from typing import Any
 
@@ -25,7 +25,7 @@ from stopgrad.data.sources import DataSettings
 from stopgrad.data.splits.splits_file import Kept
 from stopgrad.errors import UsageError, is_url
 from stopgrad.labels.folders.folder_tables import named_table
-from stopgrad.runs import _earlier_paths as earlier
+from stopgrad.migrations import paths as old_paths
 from stopgrad.stored.formats import KEY, PLACES
 from stopgrad.stored.links import Check, Link, Trace, is_there, native, pure, real
 from stopgrad.stored.run import Run, RunFolder
@@ -51,7 +51,9 @@ class Whereabouts:
         if not _names_table(folder, stored):
             return found
         if links is None:
-            return replace(found, table=_earlier_table(found, stored))
+            follow = partial(follow_table, home=folder.path, run=folder.path)
+            table = old_paths.find_table(folder.path, stored, images, found.project, follow)
+            return replace(found, table=table)
         link = links.get(LABELS)
         return replace(found, table=link and follow_table(link, folder.path, folder.path))
 
@@ -146,7 +148,9 @@ def _beside_other_images(trace: Trace, folder: RunFolder) -> Trace:
     if not around or (stored := _stored_data(folder)) is None or (path := path_of(stored)) is None:
         return trace
     is_absolute = pure(path).is_absolute()
-    places = (earlier.below(one, path) for one in around if not is_absolute or Path(path).is_relative_to(one))
+    places = (
+        old_paths.below(one, path) for one in around if not is_absolute or Path(path).is_relative_to(one)
+    )
     namesake = next(filter(is_there, places), None)
     if namesake is None or (images := images_of(folder)) is None:
         return trace
@@ -182,9 +186,8 @@ def other_place(folder: RunFolder, path: str) -> Path | None:
         return None
     if (link := (links or {}).get(_key(path))) is None:
         if not pure(path).is_absolute():
-            first = earlier.first_working_folder(folder.path) if links is None else None
-            return next(filter(is_there, [earlier.below(first, path)] if first else []), None)
-        link = earlier.link_of_absolute(path, folder.path, is_there)
+            return old_paths.find_relative(folder.path, path) if links is None else None
+        link = old_paths.link_of_absolute(path, folder.path, is_there)
     # nothing tells a folder from another of its name, so one that has stayed in its place is preferred
     is_it = None if link.marks else lambda place: place == native(link.whole) or not _stays(link)
     trace = link.follow(folder.path, is_it, lambda: project_of(folder.path))
@@ -286,7 +289,7 @@ def _find_images(folder: RunFolder, stored: DataSettings, links: dict[str, Link]
         return None
     is_it, can_tell = _recogniser(folder, stored), folder_of(stored) is not None and folder.splits.is_file()
     if links is None:
-        trace = _earlier_images(folder, path, is_it, can_tell)
+        trace = old_paths.find_images(folder.path, path, is_it, can_tell)
     elif IMAGES in links:
         trace, as_typed = links[IMAGES].follow(folder.path, is_it), real(os.path.expanduser(path))
         if not trace.found and can_tell and os.path.isdir(as_typed) and is_it(as_typed):
@@ -313,45 +316,6 @@ def _recogniser(folder: RunFolder, stored: DataSettings) -> Check:
             return True
 
     return is_it
-
-
-def _earlier_images(folder: RunFolder, path: str, is_it: Check, can_tell: bool) -> Trace:
-    """Find the images of a run without links. If one ``can_tell`` them from others, they are searched for."""
-    run, as_typed = folder.path, Path(os.path.abspath(os.path.expanduser(path)))
-    if pure(path).is_absolute() or path.startswith("~"):
-        whole = str(as_typed) if path.startswith("~") else path
-        link = earlier.link_of_absolute(whole, run, is_it if can_tell else as_typed.__eq__, is_proof=True)
-        trace = link.follow(run, is_it)
-    else:
-        first = earlier.first_working_folder(run)
-        folders = earlier.possible_working_folders(run) if can_tell else filter(None, [first, Path.cwd()])
-        places = (earlier.below(one, path) for one in folders)
-        place = next((one for one in places if is_there(one) and is_it(one)), None)
-        expected = earlier.below(first or real(run).parent, path)
-        trace = Trace(place or expected, place is not None, str(expected) if first else path)
-    if not trace.found and earlier.is_used_as_it_was_made(run) and is_there(as_typed):
-        return Trace(as_typed, True, path, rival=as_typed)  # it may have been filled again
-    return trace
-
-
-def _earlier_table(found: Whereabouts, stored: DataSettings) -> Trace:
-    """Find the table of a run without links, from the folder in which its images were named."""
-    run, path, images = found.run, os.path.expanduser(str(stored.labels)), found.images
-    if pure(path).is_absolute():
-
-        def is_it(place: Path) -> bool:
-            return place == native(path) or bool(found.project and place.is_relative_to(found.project))
-
-        return follow_table(earlier.link_of_absolute(path, run, is_it), run, run)
-    folders = [earlier.first_working_folder(run) or Path.cwd()]
-    if images is not None and images.found:
-        if not pure(named := str(path_of(stored))).is_absolute():
-            possible = earlier.possible_working_folders(run)
-            folders = [one for one in possible if earlier.below(one, named) == images.place][:1] or folders
-        folders.append(images.place)
-    places = [earlier.below(one, path) for one in folders]
-    place = next(filter(is_there, places), places[0])
-    return Trace(place, is_there(place), str(place))
 
 
 def _names_table(folder: RunFolder, data: DataSettings) -> bool:

@@ -21,11 +21,11 @@ from stopgrad.data.tiles.grid import file_of, parsed
 from stopgrad.errors import UsageError
 from stopgrad.labels.tracking.content import Fingerprint
 from stopgrad.labels.tracking.history import History, folder_beside
-from stopgrad.runs._earlier_paths import link_of_absolute
+from stopgrad.migrations.paths import last_table
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.runs.whereabouts import follow_table, problem_with_table, project_of
 from stopgrad.stored.formats import KEY, LAST_TABLE
-from stopgrad.stored.links import Link, Trace, native, pure, real
+from stopgrad.stored.links import Link, Trace, native, real
 from stopgrad.stored.run import RunFolder
 
 _COMPARED = 16
@@ -152,7 +152,7 @@ class Places:
         try:
             text = self._pointer.read_text(encoding="utf-8")
             if not text.startswith('{"'):
-                return self._of_bare_path(text)
+                return last_table(text, self.default, is_own=not self.suffix)
             content: dict[str, Any] = json.loads(text)
             LAST_TABLE.check(content.pop(KEY), self._pointer)
             return content | {
@@ -164,16 +164,6 @@ class Places:
             raise UsageError(
                 f"{self._pointer}: damaged; delete it, and name the table with --labels"
             ) from error
-
-    def _of_bare_path(self, path: str) -> dict[str, Any]:
-        """Read the file of release 0.4. A table that it has written has a hidden folder."""
-        if not pure(path).is_absolute():
-            return {} if path in ("", self.default.name) else {"table": list(Link(path, path))}
-
-        def is_it(table: Path) -> bool:
-            return table == native(path) or folder_beside(table).is_dir()
-
-        return {"table": list(link_of_absolute(path, self.run, is_it)), "copied": not self.suffix}
 
     def _last_written(self) -> Trace | None:
         link = self._pointed_at().get("table")
