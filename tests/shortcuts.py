@@ -129,19 +129,19 @@ def _pickle_in(file: Any) -> bytes | None:
 
 def _quick_unused_guesses(patch: pytest.MonkeyPatch) -> None:
     """With ``ignore``, the symmetries that patch features find are only reported, and change no vector."""
-    from stopgrad.adaptation.inputs import Inputs
+    from stopgrad.adaptation.inputs import AdaptInputs
 
-    traits = Inputs.traits
+    traits = AdaptInputs.traits
 
     @wraps(traits)
-    def quickly(inputs: Inputs, *arguments: Any) -> Any:
+    def quickly(inputs: AdaptInputs, *arguments: Any) -> Any:
         with pytest.MonkeyPatch.context() as briefly:
             if inputs.given.ignore is not None and all(source.is_patches for source in inputs.found):
                 briefly.setattr("stopgrad.networks.patches.DRAWN", 4000)
                 briefly.setattr("stopgrad.adaptation.sources.LOOKED_AT", 24)
             return traits(inputs, *arguments)
 
-    patch.setattr(Inputs, "traits", quickly)
+    patch.setattr(AdaptInputs, "traits", quickly)
 
 
 @pytest.fixture

@@ -33,7 +33,7 @@ from stopgrad._utils.files import write_text
 from stopgrad.adaptation import head, joining
 from stopgrad.adaptation._solving import choose_features, fit_head
 from stopgrad.adaptation.features import pool_of
-from stopgrad.adaptation.head import Layout, Pairing, Sample
+from stopgrad.adaptation.head import FeatureLayout, Pairing, Sample
 from stopgrad.adaptation.rule import Traits, layers_of
 from stopgrad.classifiers import choice, space
 from stopgrad.classifiers.classifier import fit_classes
@@ -101,7 +101,7 @@ def kept_sample(run: Path) -> tuple[Sample, AdaptSettings, list[str]]:
     *sources, frozen = loaded.encoder.body.sources
     for source in sources:  # the encoder has dropped the layers without a weight
         source.use(layers_of(source.family))
-    layouts = [Layout.of(source) for source in sources]
+    layouts = [FeatureLayout.of(source) for source in sources]
     pool = pool_of(load_dataset(settings.data, in_memory=False), settings)
     rows = drawn(pool, len(features))
     sample = Sample(layouts, features, rows, settings.seed, traits.alignment, traits.side)

@@ -12,8 +12,8 @@ from torch import Tensor
 
 from stopgrad.adaptation.choice import usual
 from stopgrad.adaptation.features import Cache
-from stopgrad.adaptation.head import Head, Layout, Pairing, Sample
-from stopgrad.adaptation.inputs import Inputs
+from stopgrad.adaptation.head import FeatureLayout, Head, Pairing, Sample
+from stopgrad.adaptation.inputs import AdaptInputs
 from stopgrad.adaptation.rule import Mixture
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.evaluation.passes import drawn
@@ -49,7 +49,7 @@ class Cached(NamedTuple):
     def sample(self) -> Sample:
         """Return the training images as the solver takes them. It needs only the shapes of the networks."""
         sources = [
-            Layout(family, SIZE, dict(zip(layers, widths, strict=True)))
+            FeatureLayout(family, SIZE, dict(zip(layers, widths, strict=True)))
             for family, layers, widths in self.layout
         ]
         return Sample(
@@ -76,7 +76,7 @@ def solved(sample: Sample, layers: Mixture = "mixed", source: int | None = None)
 
 def _computed(folder: Path, work: Path) -> tuple:
     settings = SETTINGS.but(data={"name": str(folder)}, choose_by="rule", views=1)
-    inputs = Inputs.open(settings, launch(settings))
+    inputs = AdaptInputs.open(settings, launch(settings))
     inputs.download()
     features, traits = inputs.features(
         inputs.plan(monotonic(), None).settings, Cache(work / "cache", inputs.fabric)

@@ -31,7 +31,7 @@ from stopgrad.embedding.cache import Options, VectorCache
 from stopgrad.embedding.cheap import CheapHead, CheapNetwork, EarlyLayers, sources_of, with_cheap_encoder
 from stopgrad.embedding.on_demand import FullVectors
 from stopgrad.embedding.vector_store import VectorStore
-from stopgrad.jobs.images import Source
+from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inputs import Inputs
 
 ROUNDS = 3
@@ -52,7 +52,7 @@ class Images(NamedTuple):
     of_head: np.ndarray
 
     @classmethod
-    def of(cls, source: Source, head: CheapHead) -> "Images":
+    def of(cls, source: ImageSource, head: CheapHead) -> "Images":
         """Compute the features, and the full vectors that the run lacks."""
         part, encoder = source.images.part, source.loaded.encoder
         layers = EarlyLayers(sources_of(encoder)[head.source], encoder.image_size, head.size)
@@ -72,7 +72,7 @@ class Images(NamedTuple):
         return outputs[:, :-1], outputs[:, -1]
 
 
-def speeds(source: Source, head: CheapHead, scratch: Path) -> str:
+def speeds(source: ImageSource, head: CheapHead, scratch: Path) -> str:
     """Time reading, decoding and the network; for our encoders, also saving the vectors."""
     part, frozen = source.images.part.take(torch.arange(256)), dino()
     files = [Path(part.files(row)[0]) for row in range(8)]
@@ -177,7 +177,9 @@ def main() -> None:
     for run in given.runs:
         name = run.resolve().parent.name if run.name == "run" else run.name
         with TemporaryDirectory() as scratch:
-            source = Source.find(Inputs.open(shutil.copytree(run, Path(scratch, "run")), None, device="cpu"))
+            source = ImageSource.find(
+                Inputs.open(shutil.copytree(run, Path(scratch, "run")), None, device="cpu")
+            )
             if (head := CheapHead.read(source.loaded.folder)) is None:
                 parser.error(f"{run} has no cheap head")
             if given.speed:

@@ -13,14 +13,14 @@ from benchmarks.harness import machine, markdown, options, save
 from stopgrad.classifiers._shortlist import search_candidates
 from stopgrad.classifiers.neighbours import Index
 from stopgrad.embedding.on_demand import FolderVectors
-from stopgrad.jobs.images import Source
+from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inputs import Inputs
 
 QUERIES, COUNT = 100, 10
 
 
 def both_vectors(run, folder):
-    source = Source.find(Inputs.open(run, folder, device="auto"))
+    source = ImageSource.find(Inputs.open(run, folder, device="auto"))
     vectors = FolderVectors(source.loaded, source.images.part)
     rows = np.flatnonzero(~np.isin(source.images.part.ids, list(vectors.cheap.head.ids)))
     rows = np.random.default_rng(0).permutation(vectors.full.complete(vectors.cheap.complete(rows)))

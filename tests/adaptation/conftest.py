@@ -6,7 +6,7 @@ import torch
 from PIL import Image
 
 from stopgrad.adaptation.features import Cache
-from stopgrad.adaptation.inputs import Inputs
+from stopgrad.adaptation.inputs import AdaptInputs
 from stopgrad.config.adapt import validate_adapt
 from stopgrad.config.parse import read_yaml
 from stopgrad.runs.processes import launch
@@ -76,7 +76,7 @@ def quick_runs(quick_probes):
 
 def opened(settings, folder):
     """Return the arguments of `fit` for complete settings, without a plan or a run."""
-    inputs = Inputs.open(settings, launch(settings))
+    inputs = AdaptInputs.open(settings, launch(settings))
     inputs.download()
     return inputs.features(inputs.given, Cache(folder / "cached-features", inputs.fabric))
 

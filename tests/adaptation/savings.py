@@ -4,12 +4,12 @@ import os
 
 from stopgrad.adaptation import labels, refit, results
 from stopgrad.data.decoding.decode import read_image
-from stopgrad.data.sample import Sample
+from stopgrad.data.sample import ViewSample
 from stopgrad.jobs import new_runs
 from stopgrad.networks.encoders import SMALL
 
 STEPS = {
-    "report": [(new_runs, "write_report"), (Sample, "show")],
+    "report": [(new_runs, "write_report"), (ViewSample, "show")],
     "export": [(results, "save_export"), (refit, "save_export")],
     "vectors": [(results, "keep_vectors")],
     "cheap head": [(results, "fit_cheap_head")],

@@ -7,9 +7,9 @@ import torch
 
 from stopgrad.adaptation import rule
 from stopgrad.adaptation.choice import choose, usual
-from stopgrad.adaptation.head import Layout, Sample
+from stopgrad.adaptation.head import FeatureLayout, Sample
 from stopgrad.adaptation.plan import Overhead, Plan
-from stopgrad.adaptation.sources import Found, find_sources, fit_patches, look
+from stopgrad.adaptation.sources import FoundSource, find_sources, fit_patches, look
 from stopgrad.config.adapt import AdaptSettings, SourceSettings
 from stopgrad.data.sources import ArrayPart
 from stopgrad.evaluation.cross_validation import cross_validated
@@ -61,7 +61,7 @@ def chosen(useful, flipped=False, **settings):
     features = image + 0.1 * torch.randn(240, 2, 60)
     if flipped:  # by the strong views
         features[rows % 4 != 3, 1, useful[0]] *= -1
-    source = Layout("opaque", 1, {"out": 30})
+    source = FeatureLayout("opaque", 1, {"out": 30})
     given = AdaptSettings(**settings)
     return choose(
         usual("shapes", given), Sample([source] * 2, features, rows, 0), features[:, 0], labels, given
@@ -80,7 +80,7 @@ def test_the_rule_stays_where_labels_see_no_difference():
 
 def planned(limit, train=50_000, pace=0.03, **settings):
     networks = [EncoderSettings(name=name) for name in ("timm/vit_small_patch14_dinov2", "timm/resnet18")]
-    found = [Found(SourceSettings(weights="w"), Published("w", "w", one, 224)) for one in networks]
+    found = [FoundSource(SourceSettings(weights="w"), Published("w", "w", one, 224)) for one in networks]
     traits = rule.Traits()
     return Plan(
         AdaptSettings(**settings), found, [pace, 0.008], 0.002, train, 500, 500, True, traits, 10, limit

@@ -12,7 +12,7 @@ from sklearn.datasets import load_digits
 import stopgrad as sg
 from stopgrad.adaptation.features import Cache
 from stopgrad.adaptation.fit import fit
-from stopgrad.adaptation.inputs import Inputs
+from stopgrad.adaptation.inputs import AdaptInputs
 from stopgrad.adaptation.sources import DEFAULTS
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.data.sources import DataSettings, load_dataset
@@ -50,7 +50,7 @@ def test_the_default_networks_make_an_encoder_that_its_name_builds_again(connect
     images = (15 * load_digits().images[:8]).astype("uint8")
     sizes = dict(zip([*DEFAULTS, "patches"], (28, 64, 32), strict=True))
     given = AdaptSettings(data=as_data(images), published_size=0, images=len(images), views=1, ignore=())
-    inputs = Inputs.open(given, launch(given))
+    inputs = AdaptInputs.open(given, launch(given))
     inputs.download()
     assert [one.settings.weights for one in inputs.found] == list(sizes)
     settings = given.but(sources=[{"weights": name, "size": size} for name, size in sizes.items()])

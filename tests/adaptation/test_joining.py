@@ -7,7 +7,7 @@ from stopgrad.adaptation import rule
 from stopgrad.adaptation._solving import Labelled, fit_head
 from stopgrad.adaptation.choice import choose_share
 from stopgrad.adaptation.fast import cheapest
-from stopgrad.adaptation.head import Head, Layout, Sample
+from stopgrad.adaptation.head import FeatureLayout, Head, Sample
 from stopgrad.adaptation.joining import deviation, joined
 from stopgrad.adaptation.share import Evidence, confusion, familiarity
 from stopgrad.config.adapt import AdaptSettings
@@ -93,7 +93,7 @@ def test_a_handful_of_images_keep_the_cosines_of_the_published_vectors():
 def test_only_earlier_rules_spend_an_axis_on_the_offset(version, has_axis):
     features = torch.randn(10, 1, 400).repeat(1, 2, 1)
     features += 5  # the few images hardly vary in the direction of their mean
-    sample = Sample([Layout("opaque", 1, {"out": 400})], features, torch.arange(10), 0)
+    sample = Sample([FeatureLayout("opaque", 1, {"out": 400})], features, torch.arange(10), 0)
     head = fit_head(sample, AdaptSettings(published_share=1, width=12, **version)).head
     offset = float(head(features[:, 0]).mean(0).norm())
     assert offset > 0.95 if has_axis else offset < 0.5
@@ -104,7 +104,7 @@ def test_the_details_of_known_things_are_damped_less_than_by_earlier_rules(is_kn
     spread = torch.tensor([1.0] * 20 + [0.2] * 20)
     features = (spread * torch.randn(500, 1, 40)).repeat(1, 2, 1)
     features[:, 1] += (0.05 if is_known else 4) * spread * torch.randn(500, 40)
-    sample = Sample([Layout("opaque", 1, {"out": 40})], features, torch.arange(500), 0)
+    sample = Sample([FeatureLayout("opaque", 1, {"out": 40})], features, torch.arange(500), 0)
     earlier, now = (
         fit_head(sample, AdaptSettings(published_share=1, **version)).head.weight
         for version in ({"rule": 3}, {})
@@ -129,7 +129,7 @@ def test_labels_choose_the_share():
 @pytest.mark.parametrize(("start", "taken"), [(8, [True]), (0, [False, True]), (16, [False, False])])
 def test_the_fast_head_takes_the_cheapest_layers_that_predict_the_vectors(start, taken):
     """The features are a network's last layer, an early one, and the frozen vector."""
-    source = Layout("convolutional", 1, {"out": 8, "2a1": 8})
+    source = FeatureLayout("convolutional", 1, {"out": 8, "2a1": 8})
     sample = Sample([source], torch.randn(400, 1, 24).repeat(1, 2, 1), torch.arange(400), 0)
     full = Head(sample.centre, torch.eye(24)[:, start : start + 8], torch.zeros(8))
     head, tried = cheapest(sample, full, share=0.3)
@@ -143,7 +143,7 @@ def test_the_fast_head_takes_the_cheapest_layers_that_predict_the_vectors(start,
 def test_the_head_finds_a_weak_feature_that_views_keep_and_draws_no_global_number(with_labels):
     labels, features = torch.arange(200) % 2, 3 * torch.randn(200, 2, 12)
     features[..., 0] = (2.0 * labels - 1)[:, None]
-    sample = Sample([Layout("opaque", 1, {"out": 12})], features, torch.arange(200), 0)
+    sample = Sample([FeatureLayout("opaque", 1, {"out": 12})], features, torch.arange(200), 0)
     state, labelled = torch.get_rng_state(), Labelled(features[:, 0], labels) if with_labels else None
     solved = fit_head(sample, AdaptSettings(published_share=0), labelled)
     assert torch.equal(torch.get_rng_state(), state)

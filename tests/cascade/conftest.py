@@ -9,7 +9,7 @@ from PIL import Image
 
 import stopgrad as sg
 from stopgrad.embedding.on_demand import FolderVectors
-from stopgrad.jobs.images import Source
+from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inputs import Inputs
 
 from ..adaptation.savings import assume_a_pace, batch_quickly, decode_once, leave_out, stretch_quickly
@@ -83,5 +83,5 @@ def warm_run(passed_cheaply, tmp_path):
 
 
 def vectors_of(run, data=None):
-    source = Source.find(Inputs.open(run, data, device="cpu"))
+    source = ImageSource.find(Inputs.open(run, data, device="cpu"))
     return FolderVectors(source.loaded, source.images.part)

@@ -29,7 +29,7 @@ from stopgrad.jobs.labelling._improvement import Improvement
 from stopgrad.jobs.labelling._new_run import NewRun, new_run_for
 from stopgrad.jobs.labelling._preview import CascadeRounds
 from stopgrad.jobs.labelling.labelling import Labelling
-from stopgrad.jobs.model_files import Saved
+from stopgrad.jobs.model_files import SavedModel
 from stopgrad.label_page.api import LabelPage
 from stopgrad.label_page.background import Background
 from stopgrad.label_page.process import Job
@@ -127,7 +127,7 @@ def test_the_page_states_the_accuracy_that_classify_delivers(warm_run, monkeypat
     assert len(uncertain) > 0
     assert work.supply.full.known[uncertain].all()
     shown, delivered = work.assess(), sg.classify(warm_run, "classes.csv", quiet=True)
-    saved = Saved.read(Path(delivered["classifier"]))
+    saved = SavedModel.read(Path(delivered["classifier"]))
     model = saved.model
     torch.testing.assert_close(of_page[-1].model.state_dict(), model.state_dict())
     torch.testing.assert_close(of_page[-1].gate.margins, saved.gate.margins)

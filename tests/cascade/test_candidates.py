@@ -10,7 +10,7 @@ import stopgrad as sg
 from stopgrad.classifiers._shortlist import search_candidates
 from stopgrad.classifiers.neighbours import Index
 from stopgrad.embedding.on_demand import FolderVectors
-from stopgrad.jobs.images import Source
+from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inputs import Inputs
 
 
@@ -20,7 +20,7 @@ def _large(monkeypatch):
 
 
 def full_vectors(run, folder):
-    source = Source.find(Inputs.open(run, folder, device="cpu"))
+    source = ImageSource.find(Inputs.open(run, folder, device="cpu"))
     return FolderVectors(source.loaded, source.images.part).full.known.sum()
 
 

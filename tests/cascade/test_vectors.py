@@ -13,7 +13,7 @@ from sklearn.model_selection import LeaveOneOut, cross_val_predict
 import stopgrad as sg
 from stopgrad.adaptation.cheap_head import ridge_regression
 from stopgrad.embedding import cache, compute
-from stopgrad.jobs.images import Source
+from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inputs import Inputs
 
 from .conftest import vectors_of
@@ -43,7 +43,7 @@ def test_cheap_vectors_predict_the_full_ones_of_new_images(cheap_run):
 
 def test_full_vectors_are_those_of_embed_and_are_shared_with_it(cheap_run, waves, tmp_path):
     other = shutil.copytree(cheap_run, tmp_path / "other")
-    expected = Source.find(Inputs.open(other, None, device="cpu")).embedded().vectors
+    expected = ImageSource.find(Inputs.open(other, None, device="cpu")).embedded().vectors
     assert torch.equal(vectors_of(other).full.of(ALL), expected)
     full = vectors_of(cheap_run).full
     torch.testing.assert_close(full.of(full.complete(ALL[::-1])), expected.flip(0), atol=1e-3, rtol=1e-3)
@@ -94,7 +94,7 @@ def test_moved_changed_and_damaged_files(cheap_run, waves, tmp_path):
 def test_a_moved_project_knows_its_vectors_at_once(warm_run, waves, tmp_path, monkeypatch):
     """Or else a search would pass all images through the cheap encoder."""
     monkeypatch.chdir(tmp_path)
-    Source.find(Inputs.open(warm_run, None, device="cpu")).embedded()
+    ImageSource.find(Inputs.open(warm_run, None, device="cpu")).embedded()
     Path("labels.csv").write_text("id,label\n" + "".join(f"{i:03}.png,{i % 3}\n" for i in range(24)))
     sg.refit(warm_run, "labels.csv", "better", quiet=True)
     moved = shutil.copytree(waves, tmp_path / "moved")

@@ -224,7 +224,7 @@ def evaluations(monkeypatch):
         return dict
 
     monkeypatch.setattr("stopgrad.training.setup.evaluator", postponed)
-    monkeypatch.setattr("stopgrad.training.setup.Sample", SimpleNamespace(of=lambda *_: no_sheet))
+    monkeypatch.setattr("stopgrad.training.setup.ViewSample", SimpleNamespace(of=lambda *_: no_sheet))
     monkeypatch.setattr("stopgrad.training.metrics_log._tensorboard", lambda *_: None)
     monkeypatch.setattr("stopgrad.training.pretrain.finish", lambda *_, **ended: ended)
     return left_out

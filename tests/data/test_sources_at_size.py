@@ -127,7 +127,7 @@ def settings(kind, root: Path, monkeypatch) -> DataSettings:
         monkeypatch.setattr(library.config, "HF_DATASETS_CACHE", root / kind / "hf")
         library.disable_progress_bars()
         monkeypatch.setattr(huggingface, "NEAR", 7)
-        monkeypatch.setattr(huggingface.Stream, "near", 7)
+        monkeypatch.setattr(huggingface.StreamedRows, "near", 7)
         monkeypatch.setattr(huggingface, "_AT_ONCE", 3)
     return written(kind, root / kind / "data")
 

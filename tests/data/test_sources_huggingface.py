@@ -136,7 +136,7 @@ def test_a_stream_that_ends_early_says_so_in_one_line(workers, tmp_path: Path):
 def test_a_stream_is_read_through_once_an_epoch(tmp_path: Path, monkeypatch):
     """Samples come shuffled among neighbours, from few encoded images that are kept."""
     monkeypatch.setattr(huggingface, "NEAR", 10)
-    monkeypatch.setattr(huggingface.Stream, "near", 10)
+    monkeypatch.setattr(huggingface.StreamedRows, "near", 10)
     monkeypatch.setattr(huggingface, "_AT_ONCE", 2)
     part = load(parquet(tmp_path, 90), streaming=True, limit=64).train
     starts: list[int] = []

@@ -83,7 +83,7 @@ def count(owner, name):
 sharing.AT_ONCE = 4
 for step in ((assemble.Found, "settled"), (file_checks, "_look"), (keys, "_key"), (FilePart, "decode")):
     count(*step)
-count(images.Images, "listing")
+count(images.ImageSet, "listing")
 cli.main()
 """
 

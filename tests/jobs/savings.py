@@ -18,7 +18,7 @@ def leave_out_the_measures_of_epochs(patch):
 def adapt_briefly(patch):
     """Measure no speed, guess no symmetries, and fit no head for large folders."""
     patch.setattr("stopgrad.evaluation.passes.Passes.pace", lambda *_, **__: (1e-3, 1e-3))
-    patch.setattr("stopgrad.adaptation.inputs.Inputs.traits", lambda *_: Traits())
+    patch.setattr("stopgrad.adaptation.inputs.AdaptInputs.traits", lambda *_: Traits())
     patch.setattr("stopgrad.adaptation.results.fit_cheap_head", lambda *_: None)
 
 

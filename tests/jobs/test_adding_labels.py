@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 
 import stopgrad as sg
-from stopgrad.jobs.images import Source
+from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inputs import Inputs
-from stopgrad.jobs.model_files import Saved, save_model
-from stopgrad.jobs.purpose import Purpose
+from stopgrad.jobs.model_files import SavedModel, save_model
+from stopgrad.jobs.model_metadata import ModelMetadata
 
 from .conftest import KINDS, kind, paint, rows_of, write_rows
 from .test_page import open_page, save
@@ -99,10 +99,10 @@ def test_a_smaller_table_does_not_replace_the_classifier_of_an_earlier_release(
     write_rows(prepared_run / "labels.csv", [("id", "label"), *zip(ids, in_table, strict=False)])
     file = Path(sg.classify(prepared_run, labels=dict(zip(ids, "xyz", strict=True))).classifier)
     save_model(
-        Saved.read(file).model,
-        Purpose(),
+        SavedModel.read(file).model,
+        ModelMetadata(),
         file,
-        Source.labelled(Inputs.open(prepared_run, None, None, "cpu"))[0].loaded,
+        ImageSource.labelled(Inputs.open(prepared_run, None, None, "cpu"))[0].loaded,
     )
     summary = open_page(prepared_run, None, str(paint(Path("new"), range(200, 206)))).get("summary").json()
     assert {one["name"] for one in summary["classes"]} == set(expected)

@@ -11,7 +11,7 @@ from stopgrad.cli.classified import lines_of
 from stopgrad.errors import UsageError
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling.labelling import Labelling
-from stopgrad.jobs.model_files import Saved
+from stopgrad.jobs.model_files import SavedModel
 
 from .conftest import KINDS, kind, paint, rows_of, write_rows
 
@@ -52,7 +52,7 @@ def test_patients_who_are_filed_twice_are_counted_once(prepared_run, label, pati
     again = sg.classify(prepared_run, data="twice", classifier=result["classifier"])
     assert ("no label could test" in " ".join(again.notes)) == (has_classes and patients == 1)
     if has_classes:
-        assert Saved.read(Path(result["classifier"])).model.tested == (24 if patients > 1 else 0)
+        assert SavedModel.read(Path(result["classifier"])).model.tested == (24 if patients > 1 else 0)
 
 
 def test_the_page_says_that_copies_connect_most_groups(prepared_run):
@@ -85,4 +85,4 @@ def test_a_saved_classifier_keeps_its_kernel(run, monkeypatch):
     monkeypatch.setattr("stopgrad.classifiers._locality.Judge.best", lambda *_: 0.2)
     write_rows(Path("l.csv"), [("id", "label"), *((f"{i:03}.png", KINDS[i % 3]) for i in range(30))])
     result = sg.classify(run, labels="l.csv")
-    assert Saved.read(Path(result["classifier"])).model.locality == 0.2
+    assert SavedModel.read(Path(result["classifier"])).model.locality == 0.2

@@ -16,7 +16,7 @@ from stopgrad.data.sources import ArrayPart
 from stopgrad.data.views import Views
 from stopgrad.jobs.finetuning.window import best_window, held_out_error
 from stopgrad.jobs.finetuning.withheld import withheld, without
-from stopgrad.labels.record.known import Known
+from stopgrad.labels.record.known import KnownLabels
 from stopgrad.methods.self_training import SelfTraining
 from stopgrad.networks.encoders import EncoderSettings
 from stopgrad.training.finetuning.comparison import Comparison
@@ -33,7 +33,7 @@ def known_of(index, random=NOWHERE, groups=None, learned=NOWHERE):
     labels = Labels(("a", "b", "c"), index, np.where(random, "random", ""))
     groups = None if groups is None else torch.from_numpy(groups)
     lots = lots_of(list(map(str, ROWS)))
-    return Known(labels, None, "", groups, None, lots, NOWHERE, learned, learned, ())
+    return KnownLabels(labels, None, "", groups, None, lots, NOWHERE, learned, learned, ())
 
 
 def first(count):

@@ -17,7 +17,7 @@ from stopgrad.config.schema import apply_changes, validate
 from stopgrad.data.sources import DataSettings, load_all
 from stopgrad.data.sources.objects import as_data
 from stopgrad.errors import UsageError
-from stopgrad.jobs.images import Source
+from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.networks._given import name_of, template_of
 from stopgrad.networks.encoders import EncoderSettings, build_encoder
@@ -35,7 +35,7 @@ def run(prepared, tmp_path, monkeypatch):
 
 
 def test_a_prepared_run_gives_the_vectors_that_were_drawn(run):
-    collection = Source.find(Inputs.open(run)).embedded()
+    collection = ImageSource.find(Inputs.open(run)).embedded()
     assert collection.ids == [f"{i:02}.png" for i in range(24)]
     np.testing.assert_allclose(collection.vectors, VECTORS, atol=1e-3)
 
@@ -43,7 +43,7 @@ def test_a_prepared_run_gives_the_vectors_that_were_drawn(run):
 def test_other_threads_use_the_images_of_two_calls(run):
     first, second = Inputs.open(run, PIXELS[:5]), Inputs.open(run, PIXELS[5:])
     with ThreadPoolExecutor(1) as pool:
-        found = pool.map(lambda inputs: Source.find(inputs).embedded().vectors, (first, second))
+        found = pool.map(lambda inputs: ImageSource.find(inputs).embedded().vectors, (first, second))
         np.testing.assert_allclose(torch.cat(list(found)), VECTORS, atol=1e-3)
 
 

@@ -17,7 +17,7 @@ from rasterio import features, warp
 import stopgrad as sg
 from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying._geo_files import check_layers, write_layers
-from stopgrad.jobs.images import Source
+from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inputs import Inputs
 
 from ..data.test_ground import APERIO, NORTH_UP, ROTATED, UTM, geotiff, layer, letters, noise, tiles
@@ -165,7 +165,9 @@ def test_from_polygons_to_a_map_and_on_to_a_finer_scene(prepared_run, photos):
         {"name": "scenes", "tile": 40, "pixel_size": 10},
     )
     groups = (
-        Source.labelled(Inputs.open(prepared_run, data, labels, "cpu"))[1].read().groups.reshape(6, 9)[:4, :6]
+        ImageSource.labelled(Inputs.open(prepared_run, data, labels, "cpu"))[1]
+        .read()
+        .groups.reshape(6, 9)[:4, :6]
     )
     assert (groups == groups[0]).all()
     assert len(groups.unique()) >= 3
@@ -173,7 +175,7 @@ def test_from_polygons_to_a_map_and_on_to_a_finer_scene(prepared_run, photos):
     for name in ("a.geojson", "a.csv"):
         sg.classify(prepared_run, name, data, labels=labels, quiet=True)
         groups = (
-            Source.labelled(Inputs.open(prepared_run, data, name, "cpu"))[1]
+            ImageSource.labelled(Inputs.open(prepared_run, data, name, "cpu"))[1]
             .read()
             .groups.reshape(6, 9)[:4, :6]
         )

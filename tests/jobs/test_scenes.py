@@ -230,7 +230,7 @@ def test_old_maps_go_and_the_users_files_stay(prepared_run, scenes):
 @pytest.mark.parametrize("out", ["c.csv", "c-maps/below/d.csv"])
 def test_a_place_that_cannot_be_written_fails_before_the_work(out, prepared_run, scenes, monkeypatch):
     Path("c-maps").touch()
-    monkeypatch.delattr("stopgrad.jobs.images.Source.embedded")
+    monkeypatch.delattr("stopgrad.jobs.images.ImageSource.embedded")
     with pytest.raises(UsageError, match=r"cannot write into .*c-maps"):
         sg.classify(prepared_run, out, scenes, labels=table(KINDS), tile=SIDE)
 

@@ -103,7 +103,7 @@ def adapt(data, out, weights="patches", **more):
     sources = [{"weights": str(weights), "size": 16}]
     unsearched = {"ignore": "none", "trim": "none", "focus": "none", "choose_by": "rule"}
     with pytest.MonkeyPatch.context() as patch:  # the speed decides nothing when all sizes are given
-        patch.setattr("stopgrad.adaptation.inputs.Inputs._pace", lambda *_: (1e-4, 1e-4))
+        patch.setattr("stopgrad.adaptation.inputs.AdaptInputs._pace", lambda *_: (1e-4, 1e-4))
         sg.adapt(data, out, sources=sources, views=1, width=64, quiet=True, **unsearched, **more)
     return Path(out)
 
@@ -115,7 +115,7 @@ def in_scratch(tmp_path, monkeypatch, quick_probes):
     batch_quickly(monkeypatch)
     decode_once(monkeypatch)
     monkeypatch.setattr("stopgrad.networks.patches.DRAWN", 2000)  # only the `study` needs good filters
-    monkeypatch.setattr("stopgrad.adaptation.inputs.Inputs.traits", lambda *_: Traits())  # none is used
+    monkeypatch.setattr("stopgrad.adaptation.inputs.AdaptInputs.traits", lambda *_: Traits())  # none is used
 
 
 @pytest.fixture

@@ -19,7 +19,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 import stopgrad as sg
 from stopgrad.classifiers import choice
 from stopgrad.classifiers.labels import CHOSEN, RANDOM, RESERVED, Entry
-from stopgrad.jobs.images import Source
+from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.labels.record.record import Record
 
@@ -61,7 +61,7 @@ class Labelling(RuleBasedStateMachine):
 
     def record(self, writing=False):
         inputs = Inputs.open(self.at(self.run), None, self.named_table, "cpu")
-        return Source.labelled(inputs, writing=writing)[1]
+        return ImageSource.labelled(inputs, writing=writing)[1]
 
     def suggested(self, out):
         record = self.record(writing=True).continued_in(self.at(out))

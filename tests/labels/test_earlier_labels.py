@@ -10,7 +10,7 @@ import pytest
 
 import stopgrad as sg
 from stopgrad.classifiers.shift import Shift
-from stopgrad.jobs.images import Source
+from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inputs import Inputs
 
 from .conftest import labels_of, read, write
@@ -60,14 +60,14 @@ def test_confirmed_labels_come_back_even_to_a_renamed_image():
     for name in ("001.png", "007.png"):
         Path("data", name).rename(f"data/new{name}")
         wanted[f"new{name}"] = wanted.pop(name)
-    _, record = Source.labelled(Inputs.open("run", "data", "page.csv", "cpu"), writing=True)
+    _, record = ImageSource.labelled(Inputs.open("run", "data", "page.csv", "cpu"), writing=True)
     assert len(record.lost()) == 7
     record.restore_lost()
     assert (labels_of(record), record.lost()) == (wanted, {})
 
 
 def test_the_table_in_the_run_is_still_the_default():
-    assert len(labels_of(Source.labelled(Inputs.open("run", "data", None, "cpu"))[1])) == 12
+    assert len(labels_of(ImageSource.labelled(Inputs.open("run", "data", None, "cpu"))[1])) == 12
 
 
 @pytest.mark.parametrize(("name", "numbers"), [("todo", ["confidence"]), ("age", ["value", "low", "high"])])

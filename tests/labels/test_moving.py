@@ -15,7 +15,7 @@ from stopgrad.config.adapt import AdaptSettings
 from stopgrad.data.sources.objects import as_data
 from stopgrad.errors import UsageError
 from stopgrad.jobs.finetuning.delivery import deliver
-from stopgrad.jobs.images import Source
+from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling._new_run import NewRun
 from stopgrad.runs.seen_labels import SeenLabels, inherited, keep_inherited
@@ -29,7 +29,7 @@ GIVEN = {f"{i}.png": "ab"[i % 2] for i in range(12)}
 
 
 def record_of(run, data=None, labels=None, writing=False):
-    return Source.labelled(Inputs.open(run, data, labels, "cpu"), writing=writing)[1]
+    return ImageSource.labelled(Inputs.open(run, data, labels, "cpu"), writing=writing)[1]
 
 
 def answer(run, labels, table=None, data=None):

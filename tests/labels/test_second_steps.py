@@ -13,7 +13,7 @@ import stopgrad as sg
 from stopgrad.data.splits.splits_file import Kept
 from stopgrad.errors import UsageError
 from stopgrad.jobs.channels import _names_in
-from stopgrad.jobs.images import Source
+from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.stored.run import Run
 
@@ -27,7 +27,7 @@ def column(name, table="c.csv"):
 
 
 def learned(run, data, labels):
-    _, record = Source.labelled(Inputs.open(run, data, labels, "cpu"))
+    _, record = ImageSource.labelled(Inputs.open(run, data, labels, "cpu"))
     return sorted(int(Path(record.ids[row]).stem) for row in np.flatnonzero(record.read().learned))
 
 
@@ -46,7 +46,7 @@ def test_same_names_tomorrow(run, asked):
     for table in ("todo.csv", "without-history.csv"):
         with pytest.raises(UsageError, match="other images have these names now"):
             sg.classify(run, "c.csv", "tomorrow", labels=table)
-        assert Source.labelled(Inputs.open(run, None, table, "cpu"))[1].read().labels.known.sum() == 40
+        assert ImageSource.labelled(Inputs.open(run, None, table, "cpu"))[1].read().labels.known.sum() == 40
     assert (run / "classifier.safetensors").read_bytes() == good
 
 
@@ -144,7 +144,7 @@ def test_learned_labels_and_patients_are_remembered(run, study):
     taught, plain = list(range(60)), table_of(range(COUNT), lambda i: coin(i // EACH), "plain.csv")
     assert len(Run(Path("taught")).labelled_ids) == 60
     assert (
-        Source.labelled(Inputs.open("taught", None, plain, "cpu"))[1].read().groups.bincount().tolist()
+        ImageSource.labelled(Inputs.open("taught", None, plain, "cpu"))[1].read().groups.bincount().tolist()
         == [EACH] * 40
     )
 
@@ -233,7 +233,9 @@ def test_adapt_finds_the_images_of_a_recorded_table_by_content(form, monkeypatch
     paint("data", range(40))
     opened(table := table_of(range(40), coin, patient=lambda i: f"P{i // 3}", **form))
     swap_and_replace()
-    monkeypatch.setattr("stopgrad.adaptation.inputs.Inputs.features", mock.Mock(side_effect=SplitsAreStored))
+    monkeypatch.setattr(
+        "stopgrad.adaptation.inputs.AdaptInputs.features", mock.Mock(side_effect=SplitsAreStored)
+    )
     with pytest.raises(SplitsAreStored):
         adapt("data", "new", labels=table)
     kept = Kept.read(Path("new/splits.json"))

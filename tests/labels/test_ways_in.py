@@ -17,7 +17,7 @@ import stopgrad as sg
 from stopgrad.data.sources import DataSettings, load_all
 from stopgrad.data.sources.objects import as_data
 from stopgrad.errors import UsageError
-from stopgrad.jobs.images import Source
+from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.labels.record.record import Record
 from stopgrad.runs.images import resumed_data
@@ -180,7 +180,7 @@ def test_so_is_a_data_set_that_names_the_files_of_a_folder(heading, prepared):
     run = prepared("data", "run", labels=(stored := as_data("data", labels=table)["labels"]))
     Path(stored).unlink()
     for writing in (False, True):
-        labels = Source.labelled(Inputs.open(run, device="cpu"), writing=writing)[1].read().labels
+        labels = ImageSource.labelled(Inputs.open(run, device="cpu"), writing=writing)[1].read().labels
         assert [[*labels.classes, None][number] for number in labels.index] == expected
 
 

@@ -11,7 +11,7 @@ import pytest
 
 import stopgrad as sg
 from stopgrad.jobs.classifying._own_tables import OwnTables
-from stopgrad.jobs.images import Source
+from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inputs import Inputs
 
 KINDS = np.array(["red", "=grün", "0.5"])
@@ -104,7 +104,7 @@ def test_the_project_is_used_from_another_folder(monkeypatch):
         ("run", "../shifted", "added"),
         ("refitted", None, "grouped"),
     ]:
-        _, record = Source.labelled(Inputs.open(f"../{run}", data, device="cpu"))
+        _, record = ImageSource.labelled(Inputs.open(f"../{run}", data, device="cpu"))
         then = json.loads(Path(f"../{name}.json").read_bytes())
         assert record.read().labels.known.sum() == then["labels"]
     sg.classify("../tiled", "../now.csv", quiet=True)
@@ -112,7 +112,7 @@ def test_the_project_is_used_from_another_folder(monkeypatch):
 
 
 def test_the_page_knows_its_table_until_that_is_edited():
-    source, table = Source.find(Inputs.open("run", None, device="cpu")), Path("classes.csv")
+    source, table = ImageSource.find(Inputs.open("run", None, device="cpu")), Path("classes.csv")
     labels = [file.name for file in Path().glob("*-labels.csv")]
     (own,) = (name for name in labels if OwnTables.of(source, name).name_for(table) == table)
     table.write_bytes(table.read_bytes() + b"\n")

@@ -67,7 +67,7 @@ def two_folders(tmp_path, draw):
 def unwatched(monkeypatch):
     """Leave out what a run writes only to be looked at: the events of TensorBoard and the sheet of views."""
     no_sheet = SimpleNamespace(facts={}, show=lambda path: None)
-    monkeypatch.setattr("stopgrad.training.setup.Sample", SimpleNamespace(of=lambda *_: no_sheet))
+    monkeypatch.setattr("stopgrad.training.setup.ViewSample", SimpleNamespace(of=lambda *_: no_sheet))
     monkeypatch.setattr("stopgrad.training.metrics_log._tensorboard", lambda *_: None)
 
 

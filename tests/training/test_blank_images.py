@@ -11,7 +11,7 @@ from PIL import Image
 import stopgrad as sg
 from stopgrad._utils.resize import PLAIN
 from stopgrad.data.parts import fixed_permutation
-from stopgrad.data.sample import Sample
+from stopgrad.data.sample import ViewSample
 from stopgrad.data.sources import DataSettings, load_dataset
 from stopgrad.data.views import preset
 from stopgrad.networks.patches import PatchEncoder
@@ -55,7 +55,7 @@ def test_no_checkpoint_is_promised_before_the_first():
 
 def test_the_sheet_shows_the_images_and_the_views_of_the_first_epoch():
     data, views = load_dataset(DataSettings()), preset("digits")
-    sample = Sample.of(data, views, PLAIN, seed=3)
+    sample = ViewSample.of(data, views, PLAIN, seed=3)
     assert sample.facts == {}
     rows = fixed_permutation(len(data.train))[:8]
     images = data.train.images[rows]

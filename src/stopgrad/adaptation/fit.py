@@ -14,7 +14,7 @@ from stopgrad.adaptation import plan, rule
 from stopgrad.adaptation._solving import Choice, Labelled, SolvedHead, choose_features, fit_head
 from stopgrad.adaptation._versions import rule_options
 from stopgrad.adaptation.features import Features
-from stopgrad.adaptation.head import Candidate, Head, Layout, Reduced, Sample
+from stopgrad.adaptation.head import Candidate, FeatureLayout, Head, Reduced, Sample
 from stopgrad.adaptation.stream import streamed
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.data.sources import Part
@@ -87,7 +87,7 @@ def sample_of(features: Features, traits: rule.Traits) -> Sample:
         blocks = features.blocks("train", features.pool, rows, views)
         for place, block in zip(held.split(cached.BLOCK), blocks, strict=True):
             place.copy_(block)
-    layouts = [Layout.of(source) for source in features.sources]
+    layouts = [FeatureLayout.of(source) for source in features.sources]
     return Sample(layouts, held, rows, settings.seed, traits.alignment, traits.side)
 
 

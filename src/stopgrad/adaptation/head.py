@@ -60,7 +60,7 @@ class Head(NamedTuple):
         kept, columns, start = [], [], 0
         for source in sources:
             layers = []
-            for layer, width in Layout.of(source).widths.items():
+            for layer, width in FeatureLayout.of(source).widths.items():
                 if self.weight[start : start + width].any():
                     layers.append(layer)
                     columns.append(torch.arange(start, start + width))
@@ -74,7 +74,7 @@ class Head(NamedTuple):
         return network
 
 
-class Layout(NamedTuple):
+class FeatureLayout(NamedTuple):
     """What the solver knows of a source: its kind, its image size, and the width of each layer, in order."""
 
     family: Family
@@ -82,7 +82,7 @@ class Layout(NamedTuple):
     widths: dict[str, int]
 
     @classmethod
-    def of(cls, source: Source) -> "Layout":
+    def of(cls, source: Source) -> "FeatureLayout":
         """Return the layout of a source's features."""
         return cls(
             source.family, source.name.size, dict(zip(source.name.layers, source.widths(), strict=True))
@@ -96,7 +96,7 @@ class Sample:
     Columns after those of the ``sources`` are the frozen vector. The last two fields are `rule.Traits`.
     """
 
-    sources: Sequence[Layout]
+    sources: Sequence[FeatureLayout]
     features: Tensor
     rows: Tensor
     seed: int

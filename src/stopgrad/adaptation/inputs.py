@@ -17,7 +17,7 @@ from stopgrad.adaptation.plan import HALF, Plan
 from stopgrad.adaptation.rule import Traits
 from stopgrad.adaptation.sources import (
     PATCH_IMAGES,
-    Found,
+    FoundSource,
     find_sources,
     fit_patches,
     judge_of,
@@ -41,13 +41,13 @@ TRIMMING = 0.1
 
 
 @dataclass
-class Inputs:
+class AdaptInputs:
     """The images and the networks of a run. ``notes`` say which default networks are missing."""
 
     given: AdaptSettings
     fabric: Fabric
     dataset: Dataset
-    found: list[Found]
+    found: list[FoundSource]
     notes: list[str]
     passes: Passes
     _loaded: dict[int, Source] = field(default_factory=dict)
@@ -55,7 +55,7 @@ class Inputs:
     _traits: Traits | None = None
 
     @classmethod
-    def open(cls, settings: AdaptSettings, fabric: Fabric) -> "Inputs":
+    def open(cls, settings: AdaptSettings, fabric: Fabric) -> "AdaptInputs":
         """Find the images and the networks, without loading either."""
         with phase("Finding the images and the networks", kept=False):
             data = settings.data.fitted(settings.fit) if settings.data.image_size else settings.data
@@ -74,7 +74,7 @@ class Inputs:
             if (file := one.download) is not None and not (file.done and file.folder.is_dir()):
                 with phase(f"Downloading {one.settings.weights} ({file.bytes / 1e6:,.0f} MB)"):
                     here = one.published._replace(weights=str(locate(one.settings.weights)))
-                self.found[number] = Found(one.settings, here, file._replace(done=True))
+                self.found[number] = FoundSource(one.settings, here, file._replace(done=True))
         return time.monotonic() - began
 
     def plan(self, started: float, seconds: float | None) -> Plan:

@@ -20,7 +20,7 @@ from stopgrad.data.splits.holdout import TEST, TRAIN, VAL
 from stopgrad.data.splits.splits_file import Kept
 from stopgrad.errors import UsageError
 from stopgrad.labels.record.folder import without_columns
-from stopgrad.labels.record.known import Known
+from stopgrad.labels.record.known import KnownLabels
 from stopgrad.labels.record.record import Record
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.runs.seen_labels import recognised, with_their_groups
@@ -39,7 +39,7 @@ class LateLabels:
     """
 
     record: Record
-    known: Known
+    known: KnownLabels
     found: AllImages
     labels: Tensor
     held: Tensor

@@ -11,7 +11,7 @@ from stopgrad._utils.progress import display
 from stopgrad._utils.shell import quote
 from stopgrad.adaptation.features import Cache
 from stopgrad.adaptation.fit import fit
-from stopgrad.adaptation.inputs import Inputs
+from stopgrad.adaptation.inputs import AdaptInputs
 from stopgrad.adaptation.plan import REST, Plan, risks
 from stopgrad.adaptation.results import finish
 from stopgrad.adaptation.stream import views_left_out
@@ -32,7 +32,7 @@ def plan(settings: AdaptSettings, seconds: float | None) -> dict[str, Any]:
     """Return what `run` would do. No run is written, and no weights are downloaded from the hub."""
     fabric = launch(settings)
     with freed_memory_kept(), peers(fabric), display() as shown:
-        inputs = Inputs.open(settings, fabric)
+        inputs = AdaptInputs.open(settings, fabric)
         if not fabric.is_global_zero:
             return {}
         planned = inputs.plan(shown.started, seconds).to_dict()
@@ -63,7 +63,7 @@ def run(
         return dict(Run(folder.path).summary) if fabric.is_global_zero else {}
     settings = settings.but(data=as_it_began(folder, settings.data))
     with freed_memory_kept(), peers(fabric), display() as shown:
-        inputs, cache = Inputs.open(settings, fabric), Cache(folder.features, fabric)
+        inputs, cache = AdaptInputs.open(settings, fabric), Cache(folder.features, fabric)
         for line in inputs.notes if fabric.is_global_zero else ():
             shown.note(line)
         started, said = shown.started + inputs.download(), []

@@ -14,7 +14,7 @@ from stopgrad._utils.resize import NO_BORDER, Border
 from stopgrad.adaptation._versions import rule_options
 from stopgrad.adaptation.framing import LOOKED_AT, describe_framing
 from stopgrad.adaptation.rule import Traits
-from stopgrad.adaptation.sources import Found, judge_of
+from stopgrad.adaptation.sources import FoundSource, judge_of
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.embedding import cheap
 from stopgrad.errors import UsageError
@@ -65,7 +65,7 @@ class Plan:
     """
 
     given: AdaptSettings
-    sources: Sequence[Found]
+    sources: Sequence[FoundSource]
     paces: Sequence[float]
     reading: float
     train: int
@@ -284,7 +284,7 @@ def most_kept(settings: AdaptSettings) -> int:
     return MOST_KEPT if rule_options(settings).reuses_features and not settings.fast else 0
 
 
-def risks(settings: AdaptSettings, first: Found) -> list[str]:
+def risks(settings: AdaptSettings, first: FoundSource) -> list[str]:
     """Return a line if complete settings do without the frozen vector."""
     if first.is_patches:
         return []

@@ -22,7 +22,7 @@ from stopgrad.adaptation.fit import Embedded, Fitted
 from stopgrad.adaptation.labels import save_label_map
 from stopgrad.adaptation.plan import REPORT, held_out
 from stopgrad.config.adapt import AdaptSettings, checkpoint_settings
-from stopgrad.data.sample import Sample
+from stopgrad.data.sample import ViewSample
 from stopgrad.data.sources import ArrayPart, Dataset
 from stopgrad.diagnostics import quality
 from stopgrad.diagnostics.diagnosis import Diagnosis
@@ -43,7 +43,7 @@ from stopgrad.runs.time_limit import comparison_time
 from stopgrad.stored.checkpoint import save_checkpoint, weights_file
 from stopgrad.stored.formats import METRICS
 from stopgrad.stored.run import Run, RunFolder
-from stopgrad.stored.summary import Figures, Learned, Measures, Outcome, learned
+from stopgrad.stored.summary import Figures, Gain, Measures, Outcome, learned
 
 LAYERS = ("h", "z", "z_train")
 """The names under which the files of a run hold the measures of the vectors."""
@@ -264,9 +264,9 @@ def _save(
     return result
 
 
-def _save_views(settings: AdaptSettings, dataset: Dataset, folder: RunFolder) -> Sample:
+def _save_views(settings: AdaptSettings, dataset: Dataset, folder: RunFolder) -> ViewSample:
     mild, _ = make_views(settings.window_size, settings.ignore, {})
-    sample = Sample.of(dataset, mild, settings.resize, settings.seed)
+    sample = ViewSample.of(dataset, mild, settings.resize, settings.seed)
     sample.show(folder.sheet)
     return sample
 
@@ -276,7 +276,7 @@ def _save_pictures(features: Features, test: Embedded, folder: RunFolder) -> Non
     save_embedding(folder, shown, THUMBNAIL, features.dataset, test.adapted)
 
 
-def _learned(compared: dict[str, Any] | None, minutes: float) -> Learned:
+def _learned(compared: dict[str, Any] | None, minutes: float) -> Gain:
     """Return the gain over the frozen network. Only accuracy can say whether it is ``better``."""
     if compared is None:
         return learned(minutes)

@@ -13,7 +13,7 @@ from stopgrad.adaptation.framing import LOOKED_AT, MIDDLE, Framing
 from stopgrad.config.adapt import SourceSettings
 from stopgrad.config.auto import LARGE
 from stopgrad.data.arrangement import agreement, alignment
-from stopgrad.data.sample import Sample
+from stopgrad.data.sample import ViewSample
 from stopgrad.data.sources import Part, for_channels
 from stopgrad.errors import UsageError, local_input
 from stopgrad.evaluation.passes import Passes, drawn, read
@@ -33,7 +33,7 @@ PATCH_IMAGES = 64
 
 
 @dataclass(frozen=True)
-class Found:
+class FoundSource:
     """A source before it is loaded. ``download`` is known for models of the hub."""
 
     settings: SourceSettings
@@ -96,7 +96,7 @@ class Found:
 
 def find_sources(
     given: Sequence[SourceSettings], drop_registers: bool = False
-) -> tuple[list[Found], list[str]]:
+) -> tuple[list[FoundSource], list[str]]:
     """Find the given sources, or else the default ones that can be had. No weights are downloaded.
 
     Returns:
@@ -121,21 +121,21 @@ def find_sources(
     return found, [f"Could not get {' and '.join(missing)} ({reason}). Working from {rest}."]
 
 
-def _find(source: SourceSettings, drop_registers: bool = False) -> Found:
+def _find(source: SourceSettings, drop_registers: bool = False) -> FoundSource:
     name, download = source.weights, None
     local_input(name)
     if name == PATCHES:
-        return Found(source, Published(name, name, EncoderSettings(name=PATCHES), PATCH_IMAGES))
+        return FoundSource(source, Published(name, name, EncoderSettings(name=PATCHES), PATCH_IMAGES))
     if name.startswith(HUB):
         download = about(name, DEFAULTS.get(name))
     elif name != PRETRAINED and not Path(name).exists():
         raise UsageError(f"--weights {name}: no such file or folder; a model of the hub is hf:OWNER/NAME")
     published = Published.of(name, source.model, download and download.folder)
     published = published._replace(mean=source.mean or published.mean, std=source.std or published.std)
-    return Found(source, published._replace(drop_registers=drop_registers), download)
+    return FoundSource(source, published._replace(drop_registers=drop_registers), download)
 
 
-def judge_of(found: Sequence[Found]) -> int:
+def judge_of(found: Sequence[FoundSource]) -> int:
     """Return the number of the source that measures the `rule.Traits`: the last pretrained one."""
     return max((number for number, one in enumerate(found) if not one.is_patches), default=0)
 
@@ -148,7 +148,7 @@ def small_images(part: Part, size: int, framing: Framing = MIDDLE) -> Tensor:
         blank = "; it is blank, so check data.range, data.bands and data.stack"
         raise UsageError(
             f"--data: {len(images)} images were tried, and all are read as the same picture"
-            + (blank if Sample(images[:1], ()).facts else "")
+            + (blank if ViewSample(images[:1], ()).facts else "")
         )
     return images
 

@@ -34,7 +34,7 @@ class Block(NamedTuple):
     views: range
 
 
-class Round(NamedTuple):
+class StreamRound(NamedTuple):
     """The blocks that a process has ``done``, and what else than the round's length has ended it."""
 
     done: list[int]
@@ -121,7 +121,7 @@ class Stream:
             "left_out": sum(len(places) * (len(views) - (0 in views)) for places, views in missing),
         }
 
-    def _work(self, stops: list[int]) -> Round:
+    def _work(self, stops: list[int]) -> StreamRound:
         """Do this process's part of a round."""
         end = time.monotonic() + SECONDS
         done, late, failure = [], False, None
@@ -142,7 +142,7 @@ class Stream:
             self._block_seconds = time.monotonic() - began
             if stops or time.monotonic() >= end:
                 break
-        return Round(done, late, failure, stops)
+        return StreamRound(done, late, failure, stops)
 
     def _own_blocks(self) -> Tensor:
         rank, world, left = self._fabric.global_rank, self._fabric.world_size, (~self._done).nonzero()[:, 0]
@@ -168,7 +168,7 @@ class Stream:
         places, views = self._blocks[number]
         return 0 in views and int(places[-1]) < most_kept(self._features.settings)
 
-    def _save(self, rounds: list[Round]) -> None:
+    def _save(self, rounds: list[StreamRound]) -> None:
         for rank, one in enumerate(rounds):
             self._done[one.done] = True
             if rank != self._fabric.global_rank:

@@ -36,7 +36,7 @@ EXPLAINED, CONFINED, BY_CHANCE = 0.5, 0.9, 0.01
 in one batch; unless chance would give that more often than the last."""
 
 
-class Batch(TypedDict):
+class BatchSummary(TypedDict):
     """One batch: its numbers of ``images`` and ``labels``, and its part of the `BatchFigures`."""
 
     name: str
@@ -49,7 +49,7 @@ class Batch(TypedDict):
 class BatchFigures(TypedDict):
     """What `batch_figures` finds. A figure that is not valid is None."""
 
-    each: list[Batch]
+    each: list[BatchSummary]
     neighbours: float
     """The share of an image's nearest neighbours that are of its own batch."""
     neighbours_if_mixed: float
@@ -105,9 +105,9 @@ def batch_figures(examples: Examples, batches: Sequence[str | None] | None) -> B
     scores = _Scores.none(examples) if most_joined else _Scores.of(examples, used)
     coinciding = list(_coinciding(examples, batch, labelled))
 
-    def described(name: str, inside: Mask) -> Batch:
+    def described(name: str, inside: Mask) -> BatchSummary:
         compared = alike[inside & np.isfinite(alike)]
-        return Batch(
+        return BatchSummary(
             name=name,
             images=int(inside.sum()),
             labels=int(labelled[inside].sum()),

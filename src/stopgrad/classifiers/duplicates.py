@@ -54,7 +54,7 @@ def find_groups(
         equal.setdefault(int(digests[row]), []).append(row)
     distinct = list(equal.values())
     firsts = torch.tensor([rows[0] for rows in distinct])
-    originals = _Search(greys, firsts, picture).originals(vectors[firsts]) if len(firsts) > 1 else {}
+    originals = _CopySearch(greys, firsts, picture).originals(vectors[firsts]) if len(firsts) > 1 else {}
     groups: dict[int, Group] = {}
     for image, rows in enumerate(distinct):
         original, score = originals.get(image, (image, 1.0))
@@ -64,7 +64,7 @@ def find_groups(
     return sorted(group for group in groups.values() if len(group.rows) > 1)
 
 
-class _Search:
+class _CopySearch:
     """Finds near copies among the images ``rows``. Its methods know an image by its position in these."""
 
     def __init__(self, greys: Tensor, rows: Tensor, picture: Callable[[int], Tensor]) -> None:

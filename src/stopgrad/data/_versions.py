@@ -4,7 +4,7 @@ from dataclasses import dataclass, replace
 
 
 @dataclass(frozen=True)
-class Options:
+class DataRules:
     """The ways in which the versions differ. The defaults are those of the latest."""
 
     added_formats: bool = True  # JPEG 2000 and NIfTI files are images
@@ -23,7 +23,7 @@ class Options:
 
 
 _SUFFIXES = (".bmp", ".jfif", ".jpe", ".jpeg", ".jpg", ".pgm", ".png", ".ppm", ".tif", ".tiff", ".webp")
-_FOURTH = Options(one_meaning=False, tools=False)
+_FOURTH = DataRules(one_meaning=False, tools=False)
 _THIRD = replace(
     _FOURTH, added_formats=False, output_masks=False, volumes=False, patients=False,
     label_kinds=False, more_columns=False,
@@ -33,4 +33,4 @@ _FIRST = replace(
     _THIRD, legacy_suffixes=_SUFFIXES, decodes_first=True, capped_holdout=False, legacy_resize=True,
     less_memory=True,
 )  # fmt: skip
-OPTIONS = {1: _FIRST, 2: _SECOND, 3: _THIRD, 4: _FOURTH, 5: Options()}
+OPTIONS = {1: _FIRST, 2: _SECOND, 3: _THIRD, 4: _FOURTH, 5: DataRules()}

@@ -8,7 +8,7 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
-from stopgrad.data.decoding.choose_reading import Contents, settle
+from stopgrad.data.decoding.choose_reading import FileContents, settle
 from stopgrad.data.files.caches.file_checks import Checks, Ints
 from stopgrad.data.files.caches.resized_images import Shrunk, limit
 from stopgrad.data.files.stores import Store
@@ -58,7 +58,7 @@ class Found:
     group_names: Sequence[str] = ()
     rows_without_file: int = 0
     notes: tuple[str, ...] = ()
-    contents: Contents = field(default_factory=Contents)
+    contents: FileContents = field(default_factory=FileContents)
     measurements: NDArray[np.float64] | None = None
     polygons: Mapping[int, str] = field(default_factory=dict)
     """For each tile that a polygon has labelled, a name that it shares with the others of that polygon."""

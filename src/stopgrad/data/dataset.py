@@ -15,7 +15,7 @@ ENOUGH = 256
 
 
 @dataclass(frozen=True)
-class Loaded:
+class LoadedData:
     """The result of a loader; ``load_dataset`` makes a ``Dataset`` from it.
 
     ``statistics`` are the per-channel (mean, std) in common use for this data set, None if there are none.

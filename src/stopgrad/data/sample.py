@@ -29,14 +29,14 @@ FAINT = 1.5 / 255
 
 
 @dataclass(frozen=True)
-class Sample:
+class ViewSample:
     """Whole images (N, C, S, S) in [0, 1], and two views of the first `COLUMNS` of them."""
 
     images: Tensor
     views: tuple[Tensor, ...]
 
     @classmethod
-    def of(cls, dataset: Dataset, views: Views, resize: Resize, seed: int) -> "Sample":
+    def of(cls, dataset: Dataset, views: Views, resize: Resize, seed: int) -> "ViewSample":
         """Read a fixed choice of the training images; of the validation images for a stream."""
         part, images, crops = dataset.train, [], []
         if part.is_stream:

@@ -10,7 +10,7 @@ from pydantic import ConfigDict, Field, field_validator
 from pydantic.json_schema import SkipJsonSchema
 
 from stopgrad._utils.resize import Fit
-from stopgrad.data._versions import OPTIONS, Options
+from stopgrad.data._versions import OPTIONS, DataRules
 from stopgrad.data.decoding.reading import Reading
 from stopgrad.errors import refuse_credentials
 
@@ -233,7 +233,7 @@ class DataSettings(Reading):
         return max(self.rules, TABLE_RULES) if self.for_folders or self.held_out else self.rules
 
     @property
-    def options(self) -> Options:
+    def options(self) -> DataRules:
         """What these rules do. Where a setting needs later ones, those find and divide the images."""
         if self.rules >= TABLE_RULES or self.rules_in_use == self.rules:
             return OPTIONS[self.rules]

@@ -32,7 +32,7 @@ EXCHANGED = 0.1
 """Share of its images that an output may lose without being kept, if it gains at least as many."""
 
 
-class Export:
+class VectorExport:
     """The output ``out``. One in a bucket is read from a copy in the user's cache."""
 
     def __init__(self, out: Place) -> None:

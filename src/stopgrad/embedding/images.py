@@ -47,7 +47,7 @@ def is_listed(settings: DataSettings) -> bool:
 
 
 @dataclass(frozen=True, eq=False)
-class Images:
+class ImageSet:
     """N images. ``split`` (N,) holds indices into `SPLIT_NAMES`. ``selection`` says which part they are."""
 
     part: Part
@@ -63,7 +63,7 @@ class Images:
     """Equal only in copies, such as those that one process has sent to the others."""
 
     @classmethod
-    def find(cls, settings: DataSettings, named: bool, asked: PartName | None) -> "Images":
+    def find(cls, settings: DataSettings, named: bool, asked: PartName | None) -> "ImageSet":
         """Find all images of a folder that the user has ``named``, or else one part of the data.
 
         If no part is ``asked`` for, it is the test part, with a warning for data that the user has named.
@@ -86,7 +86,7 @@ class Images:
         return cls(images, dataset.classes, split, dataset.skipped, (*notes, f"these are {which}"), part)
 
     @classmethod
-    def of(cls, found: AllImages) -> "Images":
+    def of(cls, found: AllImages) -> "ImageSet":
         """Take all images of a folder."""
         notes, oblong = found.partition.notes, found.partition.oblong
         return cls(
@@ -100,7 +100,7 @@ class Images:
         )
 
     @classmethod
-    def _joined(cls, dataset: Dataset) -> "Images":
+    def _joined(cls, dataset: Dataset) -> "ImageSet":
         """Join the fixed parts of a data set."""
         parts = [getattr(dataset, name) for name in PARTS]
         if not all(part.images is not None for part in parts):

@@ -16,8 +16,8 @@ from stopgrad.data.files.storage import Place, check_writable
 from stopgrad.data.sources import Skipped
 from stopgrad.embedding._result import Embedding
 from stopgrad.embedding.cache import Options, VectorCache
-from stopgrad.embedding.export import Export
-from stopgrad.embedding.images import Images
+from stopgrad.embedding.export import VectorExport
+from stopgrad.embedding.images import ImageSet
 from stopgrad.embedding.on_demand import FullVectors
 from stopgrad.embedding.vector_store import AGAIN, Records
 from stopgrad.errors import UsageError
@@ -27,7 +27,7 @@ from stopgrad.runs.processes import found_once, make_fabric, of_all, on_first, p
 
 
 def run(
-    loaded: LoadedRun, find: Callable[[], Images], out: Place | None, fabric: Fabric | None, name: str,
+    loaded: LoadedRun, find: Callable[[], ImageSet], out: Place | None, fabric: Fabric | None, name: str,
     options: Options, thumbnails: bool = False,
 ) -> Embedding:  # fmt: skip
     """Do `embed` for the run ``name`` and the images that ``find`` returns. Without ``out``, write nothing.
@@ -46,7 +46,7 @@ def run(
         _check_same(_agree(fabric, images.origin) or _agree(fabric, images.listing()))
         if out is None:
             return in_memory(images, FullVectors(loaded, images.part, options, into=()), name)
-        export = Export(out)
+        export = VectorExport(out)
         on_first(fabric, lambda: stack.enter_context(export.opened()))
         cache = FullVectors(loaded, images.part, options, fabric)
         _check_same(_agree(fabric, cache.how))
@@ -59,7 +59,7 @@ def run(
     return Embedding(about | counts, out) if fabric.is_global_zero else Embedding({})
 
 
-def in_memory(images: Images, cache: VectorCache, name: object) -> Embedding:
+def in_memory(images: ImageSet, cache: VectorCache, name: object) -> Embedding:
     """Return the result of `embed` without a file, for the run ``name``."""
     cache.complete(np.arange(len(images.part)))
     rows, counts = _counted(images, cache)
@@ -69,7 +69,7 @@ def in_memory(images: Images, cache: VectorCache, name: object) -> Embedding:
 
 
 def of_all_images(
-    images: Images, cache: VectorCache, title: str = "Embedding"
+    images: ImageSet, cache: VectorCache, title: str = "Embedding"
 ) -> tuple[Ints, Tensor, dict[str, Any]]:
     """Return the rows that can be read, their vectors and the counts; `UsageError` if there are none."""
     cache.complete(np.arange(len(images.part)), title)
@@ -89,14 +89,14 @@ def _check_same(same: bool) -> None:
         raise UsageError("embed: the processes see different images or weights; give all the same files")
 
 
-def _write(images: Images, cache: VectorCache, export: Export, thumbnails: bool) -> dict[str, Any]:
+def _write(images: ImageSet, cache: VectorCache, export: VectorExport, thumbnails: bool) -> dict[str, Any]:
     rows, counts = _counted(images, cache)
     width, backup = export.write(cache, rows, images.rows(rows, thumbnails))
     cache.store.evict()
     return counts | {"width": width, "backup": backup}
 
 
-def _counted(images: Images, cache: VectorCache) -> tuple[Ints, dict[str, Any]]:
+def _counted(images: ImageSet, cache: VectorCache) -> tuple[Ints, dict[str, Any]]:
     """Return the readable rows of a complete cache, and the counts of the result."""
     unreadable = cache.unreadable
     if len(unreadable) == len(images.part):
@@ -108,7 +108,7 @@ def _counted(images: Images, cache: VectorCache) -> tuple[Ints, dict[str, Any]]:
     return rows, counts | {"notes": notes, "reused": int((~cache.computed[rows]).sum())}
 
 
-def describe(images: Images, kept: Ints, records: Records, unreadable: dict[int, str]) -> dict[str, Any]:
+def describe(images: ImageSet, kept: Ints, records: Records, unreadable: dict[int, str]) -> dict[str, Any]:
     """Return what reading has shown about the rows ``kept``, which have these records, and the others."""
     damaged = [Skipped(images.name(row), f"damaged: {reason}") for row, reason in sorted(unreadable.items())]
     cut = [images.name(row) for row in kept[records["cut"]]]

@@ -22,9 +22,9 @@ from stopgrad.embedding.cheap import CheapHead
 from stopgrad.embedding.on_demand import CheapVectors, FolderVectors
 from stopgrad.errors import UsageError
 from stopgrad.evaluation._nearest import nearest
-from stopgrad.jobs.fitting import Answers, Routed, applied, figures_of, from_fit, stretched_of
-from stopgrad.jobs.images import Collection, Source
-from stopgrad.labels.record.known import Known
+from stopgrad.jobs.fitting import Predictions, Routed, applied, figures_of, from_fit, stretched_of
+from stopgrad.jobs.images import EmbeddedImages, ImageSource
+from stopgrad.labels.record.known import KnownLabels
 
 PAIRS, FRESH = 400, 100
 """Least numbers of images that get both vectors: in all, and among those that the run has not seen."""
@@ -37,23 +37,23 @@ UNSURE = "the cheap encoder is unsure of nearly all these images, so all passed 
 
 
 class Cascaded(NamedTuple):
-    """The answers of a cascade. The ``collection`` holds the vector that has decided for each image."""
+    """The answers of a cascade. The ``embedded`` holds the vector that has decided for each image."""
 
-    collection: Collection
-    answers: Answers
+    embedded: EmbeddedImages
+    predictions: Predictions
 
 
-def may_cascade(source: Source, known: Known) -> bool:
+def may_cascade(source: ImageSource, known: KnownLabels) -> bool:
     """Whether a cascade is tried: for classes, on a large folder of which most images have no label."""
     return source.may_be_cheap and known.values is None and bool(known.labels.known.mean() < 0.5)
 
 
-def embedded_cheaply(source: Source, cheap: VectorCache) -> Collection:
-    """Do `Source.embedded` with cheap vectors."""
+def embedded_cheaply(source: ImageSource, cheap: VectorCache) -> EmbeddedImages:
+    """Do `ImageSource.embedded` with cheap vectors."""
     return source.embedded(cheap, "Embedding with the cheap encoder")
 
 
-def embedded_for_candidates(source: Source) -> tuple[Collection, FolderVectors | None]:
+def embedded_for_candidates(source: ImageSource) -> tuple[EmbeddedImages, FolderVectors | None]:
     """Embed the images. If that was done with cheap vectors, also return what computes full ones."""
     if source.may_be_cheap:
         vectors = FolderVectors(source.loaded, source.images.part)
@@ -74,7 +74,7 @@ def held_out_vectors(head: CheapHead, cheap: Tensor) -> tuple[Tensor, Mask]:
     return cheap.index_copy(0, rows, head.held_out[found][first]), np.isin(np.arange(len(cheap)), rows)
 
 
-def paired_rows(known: Known, of_head: Mask) -> Ints:
+def paired_rows(known: KnownLabels, of_head: Mask) -> Ints:
     """Return the rows that need both vectors: those of the head, those with labels, and some random ones."""
     return np.flatnonzero(_random_pairs(known.lots, of_head) | known.labels.known | known.learned)
 
@@ -89,7 +89,7 @@ def _random_pairs(lots: Lots, of_head: Mask) -> Mask:
 class Cascading:
     """Classifies the images of a source; `UsageError` if its run has no cheap head."""
 
-    def __init__(self, source: Source) -> None:
+    def __init__(self, source: ImageSource) -> None:
         vectors = FolderVectors(source.loaded, source.images.part)
         if vectors.cheap is None:
             missing = source.loaded.folder.cheap_head
@@ -99,58 +99,58 @@ class Cascading:
         self._cheap: CheapVectors = vectors.cheap
         self._source, self._full = source, vectors.full
 
-    def fitted(self, of_source: Known) -> Cascaded | None:
+    def fitted(self, of_source: KnownLabels) -> Cascaded | None:
         """Fit a cascade to the labels, and apply it; None if the cheap vectors do not serve."""
-        collection = embedded_cheaply(self._source, self._cheap)
-        known = of_source.take(collection.rows)
-        held_out, of_head = held_out_vectors(self._cheap.head, collection.vectors)
-        if (pairs := self._pairs(collection, held_out, paired_rows(known, of_head))) is None:
+        embedded = embedded_cheaply(self._source, self._cheap)
+        known = of_source.take(embedded.rows)
+        held_out, of_head = held_out_vectors(self._cheap.head, embedded.vectors)
+        if (pairs := self._pairs(embedded, held_out, paired_rows(known, of_head))) is None:
             return self.fitted(of_source)
-        about_labels = known.labels, ~known.learned, known.groups, stretched_of(collection, known)
+        about_labels = known.labels, ~known.learned, known.groups, stretched_of(embedded, known)
         with phase("Classifying", kept=False):
             first = fit_cascade(pairs, *about_labels)
         if first is None:
             return None
-        uncertain = first.uncertain(held_out, self._cheap.novelty(collection.rows), known.lots)
-        if (pairs := self._pairs(collection, held_out, np.union1d(first.paired, uncertain))) is None:
+        uncertain = first.uncertain(held_out, self._cheap.novelty(embedded.rows), known.lots)
+        if (pairs := self._pairs(embedded, held_out, np.union1d(first.paired, uncertain))) is None:
             return self.fitted(of_source)
         with phase("Classifying", kept=False):
             cascade = fit_cascade(pairs, *about_labels, first) or first
-        if (routed := self._routed(collection, cascade.model, cascade.gate)) is None:
+        if (routed := self._routed(embedded, cascade.model, cascade.gate)) is None:
             return self.fitted(of_source)
-        collection = self._delivered(collection, routed)
-        answers = from_fit(cascade.fit, collection, known, routed)
+        embedded = self._delivered(embedded, routed)
+        predictions = from_fit(cascade.fit, embedded, known, routed)
         without_gate = figures_of(cascade.alone, known)
-        return Cascaded(collection, answers._replace(model=cascade.model, without_gate=without_gate))
+        return Cascaded(embedded, predictions._replace(model=cascade.model, without_gate=without_gate))
 
     def applied(self, model: Model, gate: Gate | None) -> Cascaded | None:
         """Apply a saved model. Without a gate, one is fitted here; None if the cheap vectors do not serve."""
-        collection = embedded_cheaply(self._source, self._cheap)
+        embedded = embedded_cheaply(self._source, self._cheap)
         if gate is None:
-            held_out, of_head = held_out_vectors(self._cheap.head, collection.vectors)
-            random = _random_pairs(lots_of(collection.ids), of_head)
+            held_out, of_head = held_out_vectors(self._cheap.head, embedded.vectors)
+            random = _random_pairs(lots_of(embedded.ids), of_head)
             likeliest = model.scores(held_out).topk(max(1, LIKELIEST // len(model.classes)), dim=0).indices
             paired = np.union1d(np.flatnonzero(random), likeliest.numpy())
-            if (pairs := self._pairs(collection, held_out, paired)) is None:
+            if (pairs := self._pairs(embedded, held_out, paired)) is None:
                 return self.applied(model, None)
             if (gate := fit_gate(model, pairs, random[paired])) is None:
                 return None
-        if (routed := self._routed(collection, model, gate)) is None:
+        if (routed := self._routed(embedded, model, gate)) is None:
             return self.applied(model, gate)
-        collection = self._delivered(collection, routed)
-        return Cascaded(collection, applied(model, collection, routed))
+        embedded = self._delivered(embedded, routed)
+        return Cascaded(embedded, applied(model, embedded, routed))
 
-    def _pairs(self, collection: Collection, held_out: Tensor, paired: Ints) -> Pairs | None:
+    def _pairs(self, embedded: EmbeddedImages, held_out: Tensor, paired: Ints) -> Pairs | None:
         """Compute the full vectors of some positions in the collection; None as for `_completed`."""
-        rows = collection.rows[paired]
+        rows = embedded.rows[paired]
         if not self._completed(rows, "Embedding a sample in full"):
             return None
         return Pairs(paired, self._full.of(rows), held_out[paired], self._cheap.novelty(rows))
 
-    def _routed(self, collection: Collection, model: Model, gate: Gate) -> Routed | None:
+    def _routed(self, embedded: EmbeddedImages, model: Model, gate: Gate) -> Routed | None:
         """Find the images that need their full vector, and compute it; None as for `_completed`."""
-        scores, by_cheap = gate.route(model, collection.vectors, self._cheap.novelty(collection.rows))
-        rest = collection.rows[~by_cheap.numpy()]
+        scores, by_cheap = gate.route(model, embedded.vectors, self._cheap.novelty(embedded.rows))
+        rest = embedded.rows[~by_cheap.numpy()]
         if not self._completed(rest, "Embedding uncertain images in full"):
             return None
         scores[~by_cheap] = model.scores(self._full.of(rest))
@@ -162,10 +162,10 @@ class Cascading:
         self._cheap.unreadable |= self._full.unreadable
         return len(readable) == len(rows)
 
-    def _delivered(self, collection: Collection, routed: Routed) -> Collection:
-        vectors = collection.vectors.clone()
-        vectors[~routed.by_cheap] = self._full.of(collection.rows[~routed.by_cheap])
-        computed = (self._cheap.computed | self._full.computed)[collection.rows]
+    def _delivered(self, embedded: EmbeddedImages, routed: Routed) -> EmbeddedImages:
+        vectors = embedded.vectors.clone()
+        vectors[~routed.by_cheap] = self._full.of(embedded.rows[~routed.by_cheap])
+        computed = (self._cheap.computed | self._full.computed)[embedded.rows]
         return replace(
-            collection, vectors=vectors, counts={**collection.counts, "reused": int((~computed).sum())}
+            embedded, vectors=vectors, counts={**embedded.counts, "reused": int((~computed).sum())}
         )

@@ -5,19 +5,22 @@ from collections.abc import Sequence
 from posixpath import dirname
 from typing import Any
 
-from stopgrad.jobs.images import Collection
+from stopgrad.jobs.images import EmbeddedImages
 
 Counts = dict[str, dict[str, dict[str, int]]]
 """For example ``counts["subfolder"]["day1"]["platelet"]``."""
 
 
 def count_classes(
-    collection: Collection, groups: Sequence[str | None] | None, column: Sequence[str], classes: Sequence[str]
+    embedded: EmbeddedImages,
+    groups: Sequence[str | None] | None,
+    column: Sequence[str],
+    classes: Sequence[str],
 ) -> Counts:
     """Count the table's ``column`` of classes, in each way that divides the images into two parts or more."""
-    scenes = collection.positions.get("file", [])
+    scenes = embedded.positions.get("file", [])
     ways = {
-        "subfolder": [dirname(name) or "." for name in scenes or collection.ids],
+        "subfolder": [dirname(name) or "." for name in scenes or embedded.ids],
         "scene": scenes,
         "group": [name or "" for name in groups or []],
     }

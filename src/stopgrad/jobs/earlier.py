@@ -19,16 +19,16 @@ from stopgrad.data.files.storage import Place
 from stopgrad.data.settings import NONE
 from stopgrad.embedding.on_demand import FolderVectors
 from stopgrad.errors import UsageError
-from stopgrad.jobs.images import Source
-from stopgrad.jobs.model_files import FILE, Saved, encoder_digest, save_model
-from stopgrad.jobs.purpose import Purpose, table_digest
+from stopgrad.jobs.images import ImageSource
+from stopgrad.jobs.model_files import FILE, SavedModel, encoder_digest, save_model
+from stopgrad.jobs.model_metadata import ModelMetadata, table_digest
 from stopgrad.labels.record.places import Places
 from stopgrad.labels.record.record import Record
 from stopgrad.labels.tracking.history import folder_beside
 
 
 def begin(
-    source: Source, record: Record, classifier: str | Path | None, before: Sequence[Place] = ()
+    source: ImageSource, record: Record, classifier: str | Path | None, before: Sequence[Place] = ()
 ) -> None:
     """Decide what the record's table adds to. It may continue the tables ``before``.
 
@@ -54,7 +54,7 @@ def begin(
     _use(copy, record)
 
 
-def resume(source: Source, record: Record, classifier: str | Path | None) -> Path | None:
+def resume(source: ImageSource, record: Record, classifier: str | Path | None) -> Path | None:
     """Let labels add to the user's ``classifier``, or else to that with which they began. Return its file."""
     known, copies = record.read(), _copies(source, record.tables)
     if not known.labels.classes or str(classifier) == NONE:
@@ -76,7 +76,7 @@ def resume(source: Source, record: Record, classifier: str | Path | None) -> Pat
     return None if record.read().labels.earlier is None else used
 
 
-def began_with_one(source: Source, record: Record) -> bool:
+def began_with_one(source: ImageSource, record: Record) -> bool:
     """Whether the record's table began with a classifier, of whichever encoder."""
     return any(file.stat().st_size for file in _copies(source, record.tables))
 
@@ -87,16 +87,16 @@ def refuse(classifier: str | Path | None) -> None:
         raise UsageError("--classifier needs the run that it was made for: stopgrad label RUN --data FOLDER")
 
 
-def _prefix(source: Source) -> str:
+def _prefix(source: ImageSource) -> str:
     """One table may serve the run's images too, which must not add to a copy of their own old labels."""
     return "own-earlier" if source.own else "earlier"
 
 
-def _name(source: Source) -> str:
+def _name(source: ImageSource) -> str:
     return f"{_prefix(source)}-{encoder_digest(source.loaded)[:8]}.safetensors"
 
 
-def _copies(source: Source, tables: Sequence[Place]) -> list[Path]:
+def _copies(source: ImageSource, tables: Sequence[Place]) -> list[Path]:
     folders = [folder_beside(table) for table in tables if isinstance(table, Path) and table.is_file()]
     return [file for folder in folders for file in folder.glob(f"{_prefix(source)}-*.safetensors")]
 
@@ -109,30 +109,30 @@ def _write(file: Path, content: bytes) -> None:
 
 def _use(file: Path, record: Record, whatever_classes: bool = False) -> None:
     if file.is_file() and file.stat().st_size:
-        saved = Saved.read(file)
-        record.add_to(examples_in(saved.model, saved.purpose.groups), whatever_classes)
+        saved = SavedModel.read(file)
+        record.add_to(examples_in(saved.model, saved.metadata.groups), whatever_classes)
 
 
-def _checked(file: Path, source: Source) -> Path:
+def _checked(file: Path, source: ImageSource) -> Path:
     """Return the file of a classifier; `UsageError` unless it suits these images."""
-    saved = Saved.read(file := file / FILE if file.is_dir() else file)
+    saved = SavedModel.read(file := file / FILE if file.is_dir() else file)
     saved.check_encoder(file, source.loaded)
     if not saved.model.classes:
         raise UsageError(f"{file}: predicts measurements, and labels can add only to classes")
-    if saved.purpose.aligned_from:
+    if saved.metadata.aligned_from:
         raise UsageError(f"{file}: {NO_LABELS}")
-    _check_reading(saved.purpose, source)
+    _check_reading(saved.metadata, source)
     return file
 
 
-def _check_reading(purpose: Purpose, source: Source) -> None:
-    if (tile := purpose.cutting.get("tile", source.settings.tile)) != source.settings.tile:
+def _check_reading(metadata: ModelMetadata, source: ImageSource) -> None:
+    if (tile := metadata.cutting.get("tile", source.settings.tile)) != source.settings.tile:
         raise UsageError(f"the classifier needs --tile {tile or 0}")
-    if bands := purpose.bands(source, False, []):
+    if bands := metadata.bands(source, False, []):
         raise UsageError(f"the classifier needs --set data.bands={','.join(map(str, bands))}")
 
 
-def _copy_from_run(source: Source, record: Record, copy: Path) -> None:
+def _copy_from_run(source: ImageSource, record: Record, copy: Path) -> None:
     """Copy the run's classifier. If its labels have changed, or were never classified, they are fitted."""
     run = source.loaded.folder.path
     file, table = run / FILE, Places(run, suffix="").last
@@ -146,42 +146,42 @@ def _copy_from_run(source: Source, record: Record, copy: Path) -> None:
     _write(copy, file.read_bytes() if is_usable else b"")
 
 
-def _is_current(file: Path, source: Source) -> bool:
+def _is_current(file: Path, source: ImageSource) -> bool:
     """Whether the run's encoder and table are as they were when this classifier was made."""
     if not file.is_file():
         return False
-    saved = Saved.read(file)
+    saved = SavedModel.read(file)
     if saved.encoder != encoder_digest(source.loaded):
         return False
-    if table_digest(source) in (None, saved.purpose.run_table):
+    if table_digest(source) in (None, saved.metadata.run_table):
         return True
-    if saved.purpose.labels is not None or not saved.model.classes:
+    if saved.metadata.labels is not None or not saved.model.classes:
         return False
     # earlier releases kept no hash; a classifier with more labels than the table was made from another one
-    _, record = Source.labelled(source.home)
+    _, record = ImageSource.labelled(source.home)
     return len(saved.model.support) > int(record.read().labels.known.sum())
 
 
-def _fitted_at_home(source: Source, copy: Path) -> bool:
+def _fitted_at_home(source: ImageSource, copy: Path) -> bool:
     """Save a classifier for the run's own images, and return whether they have the labels for one."""
-    home, record = Source.labelled(source.home)
+    home, record = ImageSource.labelled(source.home)
     known = record.read()
     if known.values is not None or len(known.labels.classes) < 2:
         return False
-    _check_reading(purpose := Purpose.of(home, known), source)
+    _check_reading(metadata := ModelMetadata.of(home, known), source)
     vectors = FolderVectors(home.loaded, home.images.part).full
     rows = vectors.complete(in_turns(known.labels.index)[:MOST].numpy(), "Embedding the earlier labels")
     model = fit_classes(Space(vectors.of(rows)), known.take(rows).labels).model
     copy.parent.mkdir(parents=True, exist_ok=True)
     copy.unlink(missing_ok=True)
-    save_model(model, purpose, copy, source.loaded)
+    save_model(model, metadata, copy, source.loaded)
     return True
 
 
-def _was_made_from(file: Path, source: Source, record: Record) -> bool:
+def _was_made_from(file: Path, source: ImageSource, record: Record) -> bool:
     """Whether a classifier has learned the record's labels already."""
     if not (labelled := record.read().labels.known).any():
         return False
     vectors = FolderVectors(source.loaded, source.images.part).full
     found = vectors.of(np.flatnonzero(labelled & vectors.known))
-    return bool(are_among(examples_in(Saved.read(file).model), found).float().mean() > 0.5)
+    return bool(are_among(examples_in(SavedModel.read(file).model), found).float().mean() > 0.5)

@@ -14,7 +14,7 @@ from stopgrad.data.sources.objects import is_object
 from stopgrad.embedding import pipeline as embedding
 from stopgrad.embedding._result import Embedding
 from stopgrad.embedding.cache import Options
-from stopgrad.embedding.images import Images, PartName
+from stopgrad.embedding.images import ImageSet, PartName
 from stopgrad.errors import UsageError, check_name
 from stopgrad.evaluation.vectors import check_suffix
 from stopgrad.jobs.inputs import Data, Inputs, job, with_labels
@@ -86,7 +86,7 @@ def embed(
         fabric = connect(device, precision) if shared else None
         inputs = Inputs.open(run, data, device=device, model=model, precision=precision, fabric=fabric)
         with display(not quiet):
-            find = partial(Images.find, inputs.settings, "name" in inputs.data, part)
+            find = partial(ImageSet.find, inputs.settings, "name" in inputs.data, part)
             return embedding.run(inputs.loaded, find, path, fabric, str(run), options, thumbnails)
 
 

@@ -18,8 +18,8 @@ from stopgrad.classifiers.labels import Ints, Mask
 from stopgrad.classifiers.model import Model, chance_of, lead
 from stopgrad.classifiers.regression import fit_assessed
 from stopgrad.jobs.counts import count_classes
-from stopgrad.jobs.images import Collection
-from stopgrad.labels.record.known import Known
+from stopgrad.jobs.images import EmbeddedImages
+from stopgrad.labels.record.known import KnownLabels
 from stopgrad.stored.run import Run
 
 UNFAMILIAR, DOUBTFUL = "unfamiliar", "doubtful label"
@@ -33,7 +33,7 @@ FIGURES = (
 """The entries of the result that only some kinds of answers have."""
 
 
-class Answers(NamedTuple):
+class Predictions(NamedTuple):
     """A model, the table that it gives, and the entries of the result. ``is_new``: it was fitted just now."""
 
     model: Model
@@ -55,25 +55,27 @@ class Routed(NamedTuple):
     scores: torch.Tensor
 
 
-def fitted(collection: Collection, known: Known) -> Answers:
+def fitted(embedded: EmbeddedImages, known: KnownLabels) -> Predictions:
     """Fit a classifier, or a regression to measurements. ``known`` is about the collection's images."""
-    return _classes(collection, known) if known.values is None else _values(collection, known, known.values)
+    return _classes(embedded, known) if known.values is None else _values(embedded, known, known.values)
 
 
-def _classes(collection: Collection, known: Known) -> Answers:
+def _classes(embedded: EmbeddedImages, known: KnownLabels) -> Predictions:
     with phase("Classifying", kept=False):
-        stretched = stretched_of(collection, known)
-        fit = fit_classes(collection.space, known.labels, ~known.learned, known.groups, stretched)
-    return from_fit(fit, collection, known)
+        stretched = stretched_of(embedded, known)
+        fit = fit_classes(embedded.space, known.labels, ~known.learned, known.groups, stretched)
+    return from_fit(fit, embedded, known)
 
 
-def from_fit(fit: Fit, collection: Collection, known: Known, routed: Routed | None = None) -> Answers:
+def from_fit(
+    fit: Fit, embedded: EmbeddedImages, known: KnownLabels, routed: Routed | None = None
+) -> Predictions:
     """Return the table and the figures of a fitted classifier."""
     labels = known.labels
     with phase("Classifying", kept=False):
-        columns = _columns(fit.model, collection, routed)
+        columns = _columns(fit.model, embedded, routed)
         if fit.by_groups is not None:
-            scores = fit.model.scores(collection.vectors) if routed is None else routed.scores
+            scores = fit.model.scores(embedded.vectors) if routed is None else routed.scores
             confidence = fit.confidence(lead(scores))
             columns["confidence"] = [round(value, 4) for value in confidence.tolist()]
     for row in np.flatnonzero(labels.known):
@@ -89,14 +91,14 @@ def from_fit(fit: Fit, collection: Collection, known: Known, routed: Routed | No
     predicted = np.array([numbers[name] for name in columns["class"]])
     figures = figures_of(fit, known, predicted)
     figures["calibrated"] = fit.is_calibrated
-    figures["counts"] = count_classes(collection, known.group_names, columns["class"], labels.classes)
+    figures["counts"] = count_classes(embedded, known.group_names, columns["class"], labels.classes)
     sizes = Counter(columns["class"])
     figures["classes"] = [{**one, "images": sizes[one["name"]]} for one in figures["classes"]]
     gate = None if routed is None else routed.gate
-    return Answers(fit.model, columns, figures, gate=gate, groups=fit.groups)
+    return Predictions(fit.model, columns, figures, gate=gate, groups=fit.groups)
 
 
-def figures_of(fit: Fit, known: Known, predicted: Ints | None = None) -> dict[str, Any]:
+def figures_of(fit: Fit, known: KnownLabels, predicted: Ints | None = None) -> dict[str, Any]:
     """Return the figures of a classifier; see `trust.assess`."""
     return trust.assess(
         known.labels, fit.left_out, ~known.learned, fit.by_groups, predicted=predicted, lots=known.lots,
@@ -104,32 +106,32 @@ def figures_of(fit: Fit, known: Known, predicted: Ints | None = None) -> dict[st
     )  # fmt: skip
 
 
-def stretched_of(collection: Collection, known: Known) -> Stretched | None:
+def stretched_of(embedded: EmbeddedImages, known: KnownLabels) -> Stretched | None:
     """Return how the run's labels have changed its vectors, if that can be undone."""
-    run = Run(collection.source.loaded.folder.path)
+    run = Run(embedded.source.loaded.folder.path)
     if run.label_matrix is None or not known.learned.any():
         return None
     chosen = run.summary.get("adapted", {}).get("stretch")
     stretch = Stretch(**chosen) if chosen else USUAL
-    if len(run.label_matrix) != collection.vectors.shape[1] or not stretch.share:
+    if len(run.label_matrix) != embedded.vectors.shape[1] or not stretch.share:
         return None
     return Stretched(torch.from_numpy(run.label_matrix), stretch.solve, known.inherited)
 
 
-def _values(collection: Collection, known: Known, values: NDArray[np.float64]) -> Answers:
-    model, figures = fit_assessed(collection.space, values, known.groups, ~known.learned)
-    columns = _columns(model, collection)
+def _values(embedded: EmbeddedImages, known: KnownLabels, values: NDArray[np.float64]) -> Predictions:
+    model, figures = fit_assessed(embedded.space, values, known.groups, ~known.learned)
+    columns = _columns(model, embedded)
     columns["label"] = [None if np.isnan(value) else value for value in values.tolist()]
-    groups = joined_groups(collection.vectors, np.isfinite(values), known.groups)
-    return Answers(model, columns, figures, groups=groups)
+    groups = joined_groups(embedded.vectors, np.isfinite(values), known.groups)
+    return Predictions(model, columns, figures, groups=groups)
 
 
-def figure_notes(known: Known, answers: Answers, has_scenes: bool) -> list[str]:
+def figure_notes(known: KnownLabels, predictions: Predictions, has_scenes: bool) -> list[str]:
     """Say what groups, scenes and learned labels mean for the figures."""
-    figures, groups, notes = answers.figures, known.groups, []
-    labelled = np.array([label is not None for label in answers.columns["label"]])
-    if are_most_joined(groups, answers.groups, labelled):
-        if answers.model.classes:  # a regression says it in its verdict
+    figures, groups, notes = predictions.figures, known.groups, []
+    labelled = np.array([label is not None for label in predictions.columns["label"]])
+    if are_most_joined(groups, predictions.groups, labelled):
+        if predictions.model.classes:  # a regression says it in its verdict
             notes.append(f"the confidence for new groups is kept near that of guessing. {MOST_JOINED}")
     elif figures.get("calibrated") is False:
         where = "" if groups is None else " of other groups"
@@ -139,8 +141,8 @@ def figure_notes(known: Known, answers: Answers, has_scenes: bool) -> list[str]:
         )
     crossed = figures.get("cross_validated") or figures.get("error")
     if groups is not None:
-        if answers.groups is not None and not torch.equal(answers.groups[labelled], groups[labelled]):
-            groups = answers.groups
+        if predictions.groups is not None and not torch.equal(predictions.groups[labelled], groups[labelled]):
+            groups = predictions.groups
             notes.append("some groups hold copies of each other's images, and count as one")
         if (count := len(np.unique(groups.numpy()[labelled]))) == 1:
             notes.append("all labels are in one group, so the figures say nothing about other groups")
@@ -151,24 +153,24 @@ def figure_notes(known: Known, answers: Answers, has_scenes: bool) -> list[str]:
     return notes
 
 
-def applied(model: Model, collection: Collection, routed: Routed | None = None) -> Answers:
+def applied(model: Model, embedded: EmbeddedImages, routed: Routed | None = None) -> Predictions:
     """Apply a saved model."""
-    columns = _columns(model, collection, routed)
+    columns = _columns(model, embedded, routed)
     sizes = Counter(columns.get("class", ()))
     classes = [
         {"name": name, "labels": 0, "share": None, "recall": None, "images": sizes[name]}
         for name in model.classes
     ]
     verdict = "Not measured on these images, since no labels of theirs were used."
-    counts = count_classes(collection, None, columns["class"], model.classes) if classes else {}
-    return Answers(
+    counts = count_classes(embedded, None, columns["class"], model.classes) if classes else {}
+    return Predictions(
         model, columns, {"classes": classes or None, "verdict": verdict, "counts": counts}, is_new=False
     )
 
 
-def _columns(model: Model, collection: Collection, routed: Routed | None = None) -> dict[str, list[Any]]:
+def _columns(model: Model, embedded: EmbeddedImages, routed: Routed | None = None) -> dict[str, list[Any]]:
     """Return the table as if no image had a label."""
-    outputs, deciders = model.predict(collection.vectors), {}
+    outputs, deciders = model.predict(embedded.vectors), {}
     if routed is not None:
         outputs["class"] = routed.scores.argmax(1)
         outputs["confidence"] = chance_of(lead(routed.scores), routed.gate.calibration, len(model.classes))

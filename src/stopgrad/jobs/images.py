@@ -18,7 +18,7 @@ from stopgrad.data.finding.folder_index import listed_once
 from stopgrad.data.sources import DataSettings, Part
 from stopgrad.embedding import pipeline
 from stopgrad.embedding.cache import VectorCache
-from stopgrad.embedding.images import Images
+from stopgrad.embedding.images import ImageSet
 from stopgrad.embedding.on_demand import FullVectors
 from stopgrad.errors import UsageError
 from stopgrad.jobs.inputs import Data, Inputs, data_changes, data_settings
@@ -33,25 +33,25 @@ LARGE = 2000
 
 
 @dataclass(frozen=True, eq=False)
-class Source:
+class ImageSource:
     """The images of some inputs, found but not embedded. ``own``: whether they are the run's."""
 
     inputs: Inputs
     settings: DataSettings
-    images: Images
+    images: ImageSet
     own: bool
 
     @classmethod
-    def find(cls, inputs: Inputs) -> "Source":
+    def find(cls, inputs: Inputs) -> "ImageSource":
         """Find the images, by default the run's, with the labels and splits of a training."""
         with _finding(inputs) as settings:
-            images = Images.find(settings, named=True, asked="all")
+            images = ImageSet.find(settings, named=True, asked="all")
         if images.partition is not None:
             images = replace(images, notes=images.partition.reading_notes)
         return cls(inputs, settings, images, are_own(inputs.loaded, settings))
 
     @classmethod
-    def labelled(cls, inputs: Inputs, writing: bool = False) -> tuple["Source", Record]:
+    def labelled(cls, inputs: Inputs, writing: bool = False) -> tuple["ImageSource", Record]:
         """Do `find`, and open the record of the images' labels. No table has shaped ``images`` here."""
         inputs = inputs.with_labels_apart()
         with _finding(inputs) as settings:
@@ -59,7 +59,7 @@ class Source:
         return cls(inputs, record.settings, record.images, record.own), record
 
     @classmethod
-    def unlabelled(cls, inputs: Inputs) -> "Source":
+    def unlabelled(cls, inputs: Inputs) -> "ImageSource":
         """Do `find` without the run's table, which may be gone or about earlier images."""
         with _finding(inputs) as settings:
             images = Folder.find(settings, has_table=False).images
@@ -102,21 +102,21 @@ class Source:
         """What the run's files for these images have in their names, since folders often share file names."""
         return suffix_of(self.settings, self.own)
 
-    def embedded(self, cache: VectorCache | None = None, title: str = "Embedding") -> "Collection":
+    def embedded(self, cache: VectorCache | None = None, title: str = "Embedding") -> "EmbeddedImages":
         """Compute the missing vectors, by default full ones; `UsageError` if no image can be read."""
         ids = self.images.part.ids
         if len(set(ids)) < len(ids):
             raise UsageError(f"{self.settings.name}: several images have one name; save them in a folder")
         cache = cache or FullVectors(self.loaded, self.images.part)
         rows, vectors, counts = pipeline.of_all_images(self.images, cache, title)
-        return Collection(self, [ids[row] for row in rows], vectors, rows, counts)
+        return EmbeddedImages(self, [ids[row] for row in rows], vectors, rows, counts)
 
 
-def all_images(loaded: LoadedRun, data: Data) -> tuple[DataSettings, Images]:
+def all_images(loaded: LoadedRun, data: Data) -> tuple[DataSettings, ImageSet]:
     """Find all images of ``data``, read as the run's were. Also return the settings that were used."""
     with listed_once():
         settings = data_settings(loaded, data)
-        return settings, Images.find(settings, named=True, asked="all")
+        return settings, ImageSet.find(settings, named=True, asked="all")
 
 
 @contextmanager
@@ -141,10 +141,10 @@ def _named(loaded: LoadedRun, changes: dict[str, Any]) -> dict[str, Any]:
 
 
 @dataclass(frozen=True, eq=False)
-class Collection:
+class EmbeddedImages:
     """The N readable images of a source: their ids, their vectors (N, D), and their ``rows`` (N,) in it."""
 
-    source: Source
+    source: ImageSource
     ids: list[str]
     vectors: Tensor
     rows: Ints

@@ -15,7 +15,7 @@ from stopgrad.classifiers.cascade import Gate
 from stopgrad.classifiers.model import Model
 from stopgrad.classifiers.space import LOCAL
 from stopgrad.errors import UsageError, first_line
-from stopgrad.jobs.purpose import Purpose
+from stopgrad.jobs.model_metadata import ModelMetadata
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.stored.formats import CLASSIFIER, KEY
 
@@ -24,11 +24,11 @@ Thumbnails = dict[str, list[str]]
 """JPEGs in base64 by their class, which is "" if they have none."""
 
 
-class Saved(NamedTuple):
+class SavedModel(NamedTuple):
     """A stored model, what it was made for, a hash of the encoder whose vectors it takes, and its run."""
 
     model: Model
-    purpose: Purpose
+    metadata: ModelMetadata
     encoder: str
     run: str
     gate: Gate | None = None
@@ -39,7 +39,7 @@ class Saved(NamedTuple):
     """The format of its file."""
 
     @classmethod
-    def read(cls, path: Path) -> "Saved":
+    def read(cls, path: Path) -> "SavedModel":
         """Read a file; `UsageError` if it is missing or damaged."""
         if not path.is_file():
             raise UsageError(f"{path}: no such classifier; stopgrad classify saves one when it has labels")
@@ -53,9 +53,9 @@ class Saved(NamedTuple):
                 gate = None
                 if about.get("cascade"):
                     gate = Gate(*(file.get_tensor(f"gate.{name}").clone() for name in Gate._fields))
-            purpose = Purpose(**about.get("purpose", {}))
+            metadata = ModelMetadata(**about.get("purpose", {}))
             exact, examples = about.get("exact", True), dict(about.get("examples", {}))
-            return cls(model, purpose, about["encoder"], about["run"], gate, exact, examples, version)
+            return cls(model, metadata, about["encoder"], about["run"], gate, exact, examples, version)
         except UsageError:
             raise
         except (SafetensorError, KeyError, TypeError, ValueError) as error:
@@ -74,7 +74,7 @@ class Saved(NamedTuple):
 
 def save_model(
     model: Model,
-    purpose: Purpose,
+    metadata: ModelMetadata,
     path: Path,
     loaded: LoadedRun,
     gate: Gate | None = None,
@@ -91,7 +91,7 @@ def save_model(
         "examples": examples or {},
     }
     about = CLASSIFIER.stamped(
-        {**about, "purpose": asdict(purpose), "cascade": gate is not None, "exact": exact}
+        {**about, "purpose": asdict(metadata), "cascade": gate is not None, "exact": exact}
     )
     tensors = model.state_dict()
     if gate is not None:
@@ -111,7 +111,7 @@ def save_model(
 def _run_in(path: Path) -> str | None:
     """Return the run's path in a saved model. It changes with the working folder, and the model does not."""
     try:
-        return Saved.read(path).run
+        return SavedModel.read(path).run
     except UsageError:
         return None
 

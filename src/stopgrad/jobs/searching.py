@@ -27,7 +27,7 @@ from stopgrad.errors import UsageError, local_input
 from stopgrad.exports import Transform
 from stopgrad.jobs.cascade import embedded_for_candidates
 from stopgrad.jobs.channels import bands_like
-from stopgrad.jobs.images import Collection, Source
+from stopgrad.jobs.images import EmbeddedImages, ImageSource
 from stopgrad.jobs.inputs import Data, Inputs, job
 from stopgrad.runs.loading import LoadedRun
 
@@ -105,17 +105,17 @@ def search(
     if count < 1:
         raise UsageError("count: must be at least 1")
     with display(not quiet):
-        source = Source.find(Inputs.open(run, data, device=device, model=model, exact=exact))
+        source = ImageSource.find(Inputs.open(run, data, device=device, model=model, exact=exact))
         pixels = _pixels(source, image)
         query = vector_of(source.loaded, pixels)
-        collection, vectors = embedded_for_candidates(source)
+        embedded, vectors = embedded_for_candidates(source)
         if vectors is None:
-            found = matches(collection, Index(collection.vectors), query, count)
+            found = matches(embedded, Index(embedded.vectors), query, count)
         else:
-            found = _among_candidates(collection, vectors, pixels, query, count)
-        jpegs = small_jpegs(collection.part, [collection.row_of[match["id"]] for match in found[:SHOWN]])
+            found = _among_candidates(embedded, vectors, pixels, query, count)
+        jpegs = small_jpegs(embedded.part, [embedded.row_of[match["id"]] for match in found[:SHOWN]])
     columns = {key: [match[key] for match in found] for key in ("id", "similarity")}
-    about = {**collection.described(), "query": name, "exact": vectors is None}
+    about = {**embedded.described(), "query": name, "exact": vectors is None}
     if vectors is not None:
         about["notes"].append("cheap vectors chose the candidates and may miss some; --exact checks all")
     result = Matches({**about, "matches": found}, columns)
@@ -124,23 +124,23 @@ def search(
 
 
 def _among_candidates(
-    collection: Collection, vectors: FolderVectors, pixels: Tensor, query: Tensor, count: int
+    embedded: EmbeddedImages, vectors: FolderVectors, pixels: Tensor, query: Tensor, count: int
 ) -> list[dict[str, Any]]:
     """Do `matches` for a collection of cheap vectors. ``query`` is the full vector of ``pixels``."""
 
     def full(candidates: Ints) -> Tensor:
-        rows = collection.rows[candidates]
+        rows = embedded.rows[candidates]
         readable = vectors.full.complete(rows, "Checking candidates")
         found = torch.full((len(rows), len(query)), torch.nan)
         found[np.isin(rows, readable)] = vectors.full.of(readable)
         return found
 
     assert vectors.cheap is not None
-    cheap_query = cheap_vector_of(collection.source.loaded, vectors.cheap.head, pixels)
-    return _named(collection, search_candidates(Index(collection.vectors), cheap_query, query, count, full))
+    cheap_query = cheap_vector_of(embedded.source.loaded, vectors.cheap.head, pixels)
+    return _named(embedded, search_candidates(Index(embedded.vectors), cheap_query, query, count, full))
 
 
-def _pixels(source: Source, image: Picture) -> Tensor:
+def _pixels(source: ImageSource, image: Picture) -> Tensor:
     """Read the picture to search by."""
     if not isinstance(image, str | Path):
         return pixels_of(image, query_reading(source))
@@ -155,7 +155,7 @@ def _pixels(source: Source, image: Picture) -> Tensor:
     return pixels_of(file, query_reading(source, str(file)))
 
 
-def query_reading(source: Source, file: str | IO[bytes] | None = None) -> Reading:
+def query_reading(source: ImageSource, file: str | IO[bytes] | None = None) -> Reading:
     """Return how a picture to search by is read: with the bands and the range of the folder.
 
     The channels of its ``file`` are matched by their names, if it and the folder have any.
@@ -180,10 +180,10 @@ def cheap_vector_of(loaded: LoadedRun, head: CheapHead, pixels: Tensor) -> Tenso
     return vector_of(with_cheap_encoder(loaded, head), pixels)[: loaded.encoder.width]
 
 
-def matches(collection: Collection, index: Index, query: Tensor, count: int) -> list[dict[str, Any]]:
+def matches(embedded: EmbeddedImages, index: Index, query: Tensor, count: int) -> list[dict[str, Any]]:
     """Return the ``matches`` of `search` for a vector (D,)."""
-    return _named(collection, index.search(query, count))
+    return _named(embedded, index.search(query, count))
 
 
-def _named(collection: Collection, found: list[tuple[int, float]]) -> list[dict[str, Any]]:
-    return [{"id": collection.ids[row], "similarity": round(cosine, 4)} for row, cosine in found]
+def _named(embedded: EmbeddedImages, found: list[tuple[int, float]]) -> list[dict[str, Any]]:
+    return [{"id": embedded.ids[row], "similarity": round(cosine, 4)} for row, cosine in found]

@@ -27,7 +27,7 @@ from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.jobs.tables import check_result
 from stopgrad.label_page.device_lock import DEVICE
 from stopgrad.label_page.process import Job, Step, reason_of
-from stopgrad.labels.record.known import Known
+from stopgrad.labels.record.known import KnownLabels
 from stopgrad.runs.memory import trim_heap
 
 SECONDS = 5.0
@@ -60,7 +60,7 @@ class Background:
         self._version, self._halted = 0, False
         self._pool_is_old, self._space_is_old, self._pool_due = False, False, 0.0
         self._paces: dict[type, float] = {}  # images a second, for each kind of vectors
-        self._asked_for: Known | None = None
+        self._asked_for: KnownLabels | None = None
         self._thread = Thread(target=self._run, daemon=True)
 
     def start(self) -> None:
@@ -89,7 +89,7 @@ class Background:
         self.improved = None
         self._ask(self._improve)
 
-    def _two_classes(self) -> Known:
+    def _two_classes(self) -> KnownLabels:
         known = self.work.record.read()
         if len(known.labels.classes) < 2:
             raise UsageError("First label images of two classes.")
@@ -293,7 +293,7 @@ class Background:
             note(self.failure)
 
 
-def _known(work: Labelling) -> Known | None:
+def _known(work: Labelling) -> KnownLabels | None:
     try:
         return work.record.read()
     except UsageError:  # the page says what is wrong with the table, and the user mends it

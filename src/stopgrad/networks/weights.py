@@ -64,7 +64,7 @@ HARMLESS = {
 """What else may be left out without changing the features."""
 
 
-class Layout(NamedTuple):
+class WeightLayout(NamedTuple):
     """How another library names the weights of a network that timm builds.
 
     ``rename`` maps timm's key to the other library's. ``relu``: an activation follows the first batch norm.
@@ -79,7 +79,7 @@ class Match(NamedTuple):
     """Where an encoder was found in a checkpoint: prefix, layout and number of its keys found."""
 
     prefix: str
-    layout: Layout
+    layout: WeightLayout
     found: int
 
     def key(self, own: str) -> str:
@@ -162,9 +162,9 @@ def needed(encoder: Encoder) -> dict[str, Tensor]:
     return {key: w for key, w in encoder.body.state_dict().items() if not key.endswith(COUNTER)}
 
 
-def _layouts(body: nn.Module) -> tuple[Layout, ...]:
+def _layouts(body: nn.Module) -> tuple[WeightLayout, ...]:
     """Return the possible layouts of a network: several for ResNets, only timm's for others."""
-    plain = Layout("by name", lambda key: key)
+    plain = WeightLayout("by name", lambda key: key)
     if not (hasattr(body, "conv1") and hasattr(body, "layer4")):
         return (plain,)
     children = {"conv1": 0, "bn1": 1, "layer1": 4, "layer2": 5, "layer3": 6, "layer4": 7}
@@ -172,10 +172,12 @@ def _layouts(body: nn.Module) -> tuple[Layout, ...]:
     return (
         plain,
         # torchvision's and timm's children in nn.Sequential, as in lightly's examples
-        Layout("by number of the child", lambda key: _numbered(key, children)),
-        Layout("by name, with 'shortcut'", _shortcut),
+        WeightLayout("by number of the child", lambda key: _numbered(key, children)),
+        WeightLayout("by name, with 'shortcut'", _shortcut),
         # lightly's ResNetGenerator: its children lack the first activation of its forward pass
-        Layout("by number, with 'shortcut'", lambda key: _shortcut(_numbered(key, lightly)), relu=False),
+        WeightLayout(
+            "by number, with 'shortcut'", lambda key: _shortcut(_numbered(key, lightly)), relu=False
+        ),
     )
 
 
@@ -188,7 +190,7 @@ def _shortcut(key: str) -> str:
     return key.replace(".downsample.", ".shortcut.")
 
 
-def _matches(layout: Layout, names: list[str], weights: Mapping[str, Tensor]) -> Iterator[Match]:
+def _matches(layout: WeightLayout, names: list[str], weights: Mapping[str, Tensor]) -> Iterator[Match]:
     theirs = {layout.rename(key) for key in names}
     counts: Counter[str] = Counter()
     for key in weights:

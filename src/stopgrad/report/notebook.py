@@ -9,7 +9,7 @@ from stopgrad._utils.results import Result
 from stopgrad.report.answer import accuracies, answer
 from stopgrad.report.sections import published
 from stopgrad.stored.run import Run
-from stopgrad.stored.summary import Learned
+from stopgrad.stored.summary import Gain
 
 
 class Summary(Result):
@@ -22,7 +22,7 @@ class Summary(Result):
     knn: float | None
     linear_probe: float | None
     quality: float | None
-    learned: Learned
+    learned: Gain
     skipped: list[dict[str, Any]]
 
     def _repr_html_(self) -> str | None:

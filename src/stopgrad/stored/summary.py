@@ -12,7 +12,7 @@ Figures = dict[str, float | None]
 """The accuracies and the quality of one encoder, by the names that `RunSummary` has for them."""
 
 
-class Learned(TypedDict):
+class Gain(TypedDict):
     """The gain over the baseline by kNN, or else in quality; its 95 % interval; and the time that it took."""
 
     knn_gain: float | None
@@ -26,7 +26,7 @@ class Outcome(TypedDict, total=False):
     """The entries that `pretrain` and `adapt` each find in their own way."""
 
     images_per_second: float
-    learned: Learned
+    learned: Gain
     exported: Literal["trained", "best", "start", "untrained", "adapted", "frozen"] | None
     start: Figures | None
     published: dict[str, Any] | None
@@ -94,9 +94,9 @@ def learned(
     measure: Literal["knn", "quality"] | None = None,
     gain: tuple[float, float, float] | None = None,
     better: bool | None = None,
-) -> Learned:
+) -> Gain:
     """Return the entry ``learned``. ``gain`` is an estimate, followed by the ends of its interval."""
-    return Learned(
+    return Gain(
         knn_gain=gain[0] if gain and measure == "knn" else None,
         quality_gain=gain[0] if gain and measure == "quality" else None,
         interval=list(gain[1:]) if gain else None,

@@ -43,7 +43,7 @@ from stopgrad.runs.results import save_embedding, save_export, write_summary
 from stopgrad.runs.seen_labels import SeenLabels, has_seen_label, without_seen_labels
 from stopgrad.runs.time_limit import comparison_time
 from stopgrad.stored.run import Run, RunFolder
-from stopgrad.stored.summary import Learned, Outcome, learned
+from stopgrad.stored.summary import Gain, Outcome, learned
 from stopgrad.training.plan import SHOWN
 from stopgrad.training.rescue import read_rescues
 
@@ -249,7 +249,7 @@ def _learned(
     quality_before: Tensor | None,
     minutes: float,
     groups: Tensor | None = None,
-) -> Learned:
+) -> Gain:
     """Return the gain from training, its 95 % interval, and whether the encoder is better than before.
 
     With labels this is the gain in kNN accuracy, and ``better`` says whether the whole interval lies above 0.

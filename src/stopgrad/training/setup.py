@@ -8,7 +8,7 @@ import torch
 
 from stopgrad._utils.progress import display, warn
 from stopgrad.config.schema import facts_of
-from stopgrad.data.sample import Sample
+from stopgrad.data.sample import ViewSample
 from stopgrad.diagnostics.monitor import Monitor
 from stopgrad.networks._given import MODULE
 from stopgrad.networks.depthwise import speed_up_depthwise
@@ -73,7 +73,7 @@ def build_trainer(
         saved_step=state.step,
     )
     if folder is not None:
-        sample = Sample.of(session.dataset, session.views, session.embedder.resize, settings.seed)
+        sample = ViewSample.of(session.dataset, session.views, session.embedder.resize, settings.seed)
         of_images = sample.facts | size_facts(session.dataset)
         monitor.facts.update(of_images)
         if fabric.is_global_zero:

@@ -37,7 +37,7 @@ MOST_PAGES = 32
 
 
 @dataclass(frozen=True)
-class Contents:
+class FileContents:
     """What the files of a data set hold.
 
     Attributes:
@@ -55,7 +55,7 @@ class Contents:
     losses: RangeLosses | None = None
 
 
-def settle(store: Store, checks: Checks, rows: Ints, settings: DataSettings) -> Contents:
+def settle(store: Store, checks: Checks, rows: Ints, settings: DataSettings) -> FileContents:
     """Look at the readable ``rows`` of a store, and decide what the settings leave open.
 
     Raises:
@@ -63,9 +63,9 @@ def settle(store: Store, checks: Checks, rows: Ints, settings: DataSettings) -> 
     """
     files, reading = _Files(store, checks, rows, settings.workers), settings.reading
     if not len(rows):
-        return Contents()
+        return FileContents()
     if reading.pillow_only:
-        return Contents(unfit=files.unknown_to_pillow(), says="read as by versions before 0.3")
+        return FileContents(unfit=files.unknown_to_pillow(), says="read as by versions before 0.3")
     unfit = files.drop_tables()
     if settings.options.volumes:
         reading = files.with_slices(reading)
@@ -89,7 +89,7 @@ def settle(store: Store, checks: Checks, rows: Ints, settings: DataSettings) -> 
     if reading.nodata and any(not form.type for form in files.groups):
         warnings.append("data.nodata is not applied to 8-bit images")
     decided = {name: value for name, value in reading if value != getattr(settings, name)}
-    return Contents(decided, unfit, files.describe(reading), tuple(warnings), files.losses(reading))
+    return FileContents(decided, unfit, files.describe(reading), tuple(warnings), files.losses(reading))
 
 
 def tables_among(store: Store, checks: Checks, rows: Ints) -> dict[int, str]:

@@ -10,7 +10,7 @@ from stopgrad.data.decoding.channel_names import channel_paths
 from stopgrad.data.decoding.formats.channel_files import joined_shape
 from stopgrad.data.decoding.formats.raster import Form
 from stopgrad.data.files.stores import Files
-from stopgrad.data.finding.folder_index import Index
+from stopgrad.data.finding.folder_index import FolderIndex
 from stopgrad.data.settings import DataSettings
 from stopgrad.data.skipped import Skipped
 from stopgrad.data.usual_names import some
@@ -50,7 +50,7 @@ def suggested_channels(tree: Tree) -> list[str]:
     return []
 
 
-def with_joined_channels(index: Index, settings: DataSettings) -> Index:
+def with_joined_channels(index: FolderIndex, settings: DataSettings) -> FolderIndex:
     """Return an index in which the file of the first channel stands for its image, and no other is readable.
 
     Raises:

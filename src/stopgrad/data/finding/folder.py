@@ -14,7 +14,7 @@ from stopgrad.data.files.storage import place_of
 from stopgrad.data.files.stores import Store
 from stopgrad.data.finding._band_files import suggested_bands
 from stopgrad.data.finding.channel_sets import suggested_channels, with_joined_channels
-from stopgrad.data.finding.folder_index import Index, index_folder
+from stopgrad.data.finding.folder_index import FolderIndex, index_folder
 from stopgrad.data.settings import DataSettings
 from stopgrad.data.skipped import Skipped
 from stopgrad.data.splits import legacy_rules
@@ -22,7 +22,7 @@ from stopgrad.data.tiles.cutting import cut, suggested_tiles, with_large_scenes
 from stopgrad.data.usual_names import composed, some
 from stopgrad.errors import UsageError
 from stopgrad.labels.batches import layout_beside_batches
-from stopgrad.labels.folders.folder_labels import Arrangement, with_labels
+from stopgrad.labels.folders.folder_labels import ImageFolders, with_labels
 from stopgrad.labels.folders.folder_layout import (
     Folder,
     mask_files,
@@ -73,10 +73,10 @@ def find_folder(settings: DataSettings) -> Found:
         store, checks, used = index.store, index.checks, rows
         notes += [*channel_notes, *suggested_tiles(index, rows)]
     found = Found.unlabelled(store, checks, used, (*index.skipped, *skipped), (*notes, *layout.notes))
-    return with_labels(found, Arrangement(index, rows.tolist(), members, layout), settings)
+    return with_labels(found, ImageFolders(index, rows.tolist(), members, layout), settings)
 
 
-def _images(index: Index, settings: DataSettings) -> tuple[Images, list[Skipped], list[str]]:
+def _images(index: FolderIndex, settings: DataSettings) -> tuple[Images, list[Skipped], list[str]]:
     """Return the readable images that are neither excluded nor masks, what was left out, and notes."""
     patterns = {text: _matcher(text) for text in settings.exclude}
     excluded, added_formats = dict.fromkeys(patterns, 0), settings.options.added_formats

@@ -27,7 +27,7 @@ from stopgrad.errors import UsageError
 
 
 @dataclass(frozen=True, eq=False)
-class Index:
+class FolderIndex:
     """The images below a folder, sorted by path, the files that had to be left out, and the tables."""
 
     store: Files
@@ -36,7 +36,7 @@ class Index:
     tables: tuple[str, ...] = ()
 
 
-_kept: ContextVar[dict[tuple[str, bool], Index] | None] = ContextVar("kept", default=None)
+_kept: ContextVar[dict[tuple[str, bool], FolderIndex] | None] = ContextVar("kept", default=None)
 
 
 @contextmanager
@@ -57,7 +57,7 @@ def within_command() -> bool:
     return _kept.get() is not None
 
 
-def index_folder(root: Place, workers: int | None = None, every: bool = False) -> Index:
+def index_folder(root: Place, workers: int | None = None, every: bool = False) -> FolderIndex:
     """Find all images below ``root``, sorted by path, and the files that had to be left out.
 
     Links are followed, but each folder is listed only once, so loops end. Hidden files and folders are
@@ -93,7 +93,9 @@ def index_folder(root: Place, workers: int | None = None, every: bool = False) -
     if len(files.paths) < known:  # files were removed
         save()
     damaged = [Skipped(store.name(row), reason) for row, reason in checks.reasons.items()]
-    index = Index(store, checks, tuple(sorted([*skipped, *damaged], key=lambda file: file.path)), tables)
+    index = FolderIndex(
+        store, checks, tuple(sorted([*skipped, *damaged], key=lambda file: file.path)), tables
+    )
     if kept is not None:
         kept[key, every] = index
     return index

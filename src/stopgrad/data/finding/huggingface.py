@@ -9,7 +9,7 @@ processes crop them like images from any other file. Which rows are readable is 
 kept in the user's cache folder under the data set's fingerprint, which changes with its content.
 
 With ``data.streaming``, the training images are read in the order of their files instead, without downloading
-all of them first (:class:`Stream`).
+all of them first (:class:`StreamedRows`).
 """
 
 import hashlib
@@ -27,7 +27,7 @@ import numpy as np
 import torch
 
 from stopgrad.data.assemble import FEWEST, PART_NAMES, Found, grouped, skipped_rows
-from stopgrad.data.dataset import Loaded
+from stopgrad.data.dataset import LoadedData
 from stopgrad.data.decoding.choose_reading import settle
 from stopgrad.data.decoding.decode import UnreadableImage, check_image
 from stopgrad.data.decoding.failures import (
@@ -53,7 +53,7 @@ HELD = 1024
 _AT_ONCE = 32
 
 
-def find_huggingface(settings: DataSettings) -> Found | Loaded:
+def find_huggingface(settings: DataSettings) -> Found | LoadedData:
     """Find the data set that ``settings.dir`` names, and its columns of images and labels.
 
     Raises:
@@ -261,7 +261,7 @@ def _as_in_earlier_runs(found: Found, splits: list[Any], column: str) -> Found:
 # ---- rows in fixed order
 
 
-class Stream(Store):
+class StreamedRows(Store):
     """Store for rows that can only be read one after the other. Read them nearly in order.
 
     Each process reads the whole stream and keeps the last ``NEAR`` encoded images. To get an older row, it
@@ -323,7 +323,7 @@ def _cells(data: Any) -> Iterator[dict[str, Any]]:
             yield dict(zip(batch, values, strict=True))
 
 
-def _load_stream(place: str, splits: dict[str, tuple[str, Any]], settings: DataSettings) -> Loaded:
+def _load_stream(place: str, splits: dict[str, tuple[str, Any]], settings: DataSettings) -> LoadedData:
     """Load a stream for training without labels. Set its first images aside for evaluation, with labels."""
     name, train = splits["train"]
     column, label = _columns(place, train, settings)
@@ -362,10 +362,10 @@ def _load_stream(place: str, splits: dict[str, tuple[str, Any]], settings: DataS
         fit=fit_of(settings),
     )
     held = {name: files(part.store, part.labels) for name, part in held.items()}
-    stream = files(Stream(place, _undecoded(train, [column]), column, start, many), None)
+    stream = files(StreamedRows(place, _undecoded(train, [column]), column, start, many), None)
     labelled = names is not None and all(part.labels is not None for part in held.values())
     classes, bank = (tuple(names), held["probe"]) if labelled and names else (None, None)
-    return Loaded(stream, held["val"], held["test"], classes, tuple(skipped), bank)
+    return LoadedData(stream, held["val"], held["test"], classes, tuple(skipped), bank)
 
 
 def _settled(first: FilePart, settings: DataSettings) -> DataSettings:

@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 
 from stopgrad._utils.resize import legacy_square, resize_square
 from stopgrad.data.assemble import FEWEST, Classes, Found, build_parts, never_kept, undecoded
-from stopgrad.data.dataset import Dataset, Loaded
+from stopgrad.data.dataset import Dataset, LoadedData
 from stopgrad.data.decoding.formats.dicom import GROUP_TAGS
 from stopgrad.data.decoding.formats.raster import luma
 from stopgrad.data.decoding.reading import Reading
@@ -61,7 +61,7 @@ __all__ = [
 log = logging.getLogger(__name__)
 
 #: name -> loader; a new entry adds a data set. If images have to be decoded, the loader only finds them.
-DATASETS: dict[str, Callable[[DataSettings], Loaded | Found]] = {
+DATASETS: dict[str, Callable[[DataSettings], LoadedData | Found]] = {
     "digits": load_digits,
     "folder": find_folder,
     "cifar10": partial(load_cifar, CIFAR10),
@@ -175,7 +175,7 @@ def load_dataset(settings: DataSettings, most: int | None = None, in_memory: boo
         _warn(partition)
         parts = build_parts(found, rows, partition.label if classes else None, settings, in_memory)
         settings = settings.model_copy(update={"bands": None})  # they have been chosen
-        loaded = Loaded(parts["train"], parts["val"], parts["test"], classes, found.skipped)
+        loaded = LoadedData(parts["train"], parts["val"], parts["test"], classes, found.skipped)
     train = _fit(loaded.train, settings, settings.limit)
     measured = _statistics(train, replace(loaded, statistics=None) if settings.bands else loaded)
     mean, std = (
@@ -293,7 +293,7 @@ def _trainable(found: Found, settings: DataSettings) -> Partition:
     return partition
 
 
-def _find(settings: DataSettings) -> tuple[DataSettings, Loaded | Found]:
+def _find(settings: DataSettings) -> tuple[DataSettings, LoadedData | Found]:
     """Find the data set. Also return the settings, with its kind in ``name`` and its place in ``dir``."""
     kind, _, place = settings.name.partition(":")
     if place and kind in DATASETS:
@@ -333,7 +333,7 @@ def _find(settings: DataSettings) -> tuple[DataSettings, Loaded | Found]:
     return settings.model_copy(update=_decided(found, settings)), found
 
 
-def _decided(found: Loaded | Found, given: DataSettings) -> dict[str, Any]:
+def _decided(found: LoadedData | Found, given: DataSettings) -> dict[str, Any]:
     """Return the values that were chosen for the open settings of `Reading`."""
     if isinstance(found, Found):
         return found.contents.decided
@@ -367,7 +367,7 @@ def for_channels(values: tuple[float, ...], channels: int) -> tuple[float, ...]:
     return values if len(values) == channels else (sum(values) / len(values),) * channels
 
 
-def _statistics(train: Part, loaded: Loaded) -> tuple[tuple[float, ...], tuple[float, ...]]:
+def _statistics(train: Part, loaded: LoadedData) -> tuple[tuple[float, ...], tuple[float, ...]]:
     """Return mean and std per channel: the usual ones of a known set, ImageNet's for files, else computed."""
     if loaded.statistics is not None and len(loaded.statistics[0]) == train.channels:
         return loaded.statistics

@@ -6,13 +6,13 @@ from dataclasses import replace
 
 import numpy as np
 
-from stopgrad.data._versions import Options
+from stopgrad.data._versions import DataRules
 from stopgrad.data.assemble import PART_NAMES, Found, grouped
 from stopgrad.data.decoding.decode import UnreadableImage, printable, read_image
 from stopgrad.data.files.ahead import announced
 from stopgrad.data.files.caches.file_checks import read_cache, write_cache
 from stopgrad.data.files.storage import resolved, stamp_of
-from stopgrad.data.finding.folder_index import Index
+from stopgrad.data.finding.folder_index import FolderIndex
 from stopgrad.data.parts import held_out_count
 from stopgrad.data.settings import DataSettings
 from stopgrad.data.skipped import Skipped
@@ -21,7 +21,7 @@ from stopgrad.data.splits.partition import PARTS, UNUSED, Partition
 from stopgrad.data.workers.parallel import in_parallel
 
 
-def read_folder(index: Index, options: Options) -> Found:
+def read_folder(index: FolderIndex, options: DataRules) -> Found:
     """Take the top folders for parts if all are named so, and the folders below the parts for classes."""
     paths = list(index.store.paths)
     known = np.array([os.path.splitext(path)[1].lower() in options.legacy_suffixes for path in paths], bool)
@@ -66,7 +66,7 @@ def without_damaged(found: Found, settings: DataSettings) -> Found:
     )
 
 
-def divide(found: Found, options: Options) -> Partition:
+def divide(found: Found, options: DataRules) -> Partition:
     """Use labels only if all training images have one, and a part only if it is labelled like them."""
     rows, notes = {**found.rows, UNUSED: found.rows["train"][:0]}, []
     classes = np.unique(found.label[rows["train"]])

@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 import torch
 
-from stopgrad.data.dataset import Loaded
+from stopgrad.data.dataset import LoadedData
 from stopgrad.data.parts import ArrayPart, hold_out
 from stopgrad.data.settings import DataSettings
 from stopgrad.data.standard.archives import Official, damage_is_usage, locate, members
@@ -59,7 +59,7 @@ CIFAR100 = Cifar(
 )
 
 
-def load_cifar(cifar: Cifar, settings: DataSettings) -> Loaded:
+def load_cifar(cifar: Cifar, settings: DataSettings) -> LoadedData:
     """Load CIFAR-10 or CIFAR-100 from ``settings.dir``: the archive, or the folder unpacked from it.
 
     Raises:
@@ -73,7 +73,7 @@ def load_cifar(cifar: Cifar, settings: DataSettings) -> Loaded:
         train = _part("train", [pickles[name] for name in cifar.train], cifar.labels, len(classes))
         test = _part("test", [pickles[cifar.test]], cifar.labels, len(classes))
     train, val = hold_out(train, capped=settings.options.capped_holdout)
-    return Loaded(train, val, test, classes, statistics=cifar.statistics)
+    return LoadedData(train, val, test, classes, statistics=cifar.statistics)
 
 
 def _text(name: bytes | str) -> str:

@@ -13,7 +13,7 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
-from stopgrad.data.dataset import Loaded
+from stopgrad.data.dataset import LoadedData
 from stopgrad.data.parts import ArrayPart
 from stopgrad.data.settings import DataSettings
 
@@ -28,7 +28,7 @@ BACKGROUND = (0.0, 0.35)
 Floats = NDArray[np.float64]
 
 
-def load_digits(settings: DataSettings | None = None) -> Loaded:
+def load_digits(settings: DataSettings | None = None) -> LoadedData:
     """The bundled set: 4096 train, 1024 validation, 1024 test images, uint8 (1, 16, 16)."""
     from sklearn.datasets import load_digits as originals_of_sklearn
 
@@ -41,7 +41,7 @@ def load_digits(settings: DataSettings | None = None) -> Loaded:
         chosen = order[start : start + count]
         start += count
         parts[part] = _make_part(part, originals[chosen], labels[chosen], images, seed=number + 1)
-    return Loaded(
+    return LoadedData(
         parts["train"], parts["val"], parts["test"], classes=tuple("0123456789"),
         statistics=((0.0,), (1.0,)),  # images stay in [0, 1]: the encoder's first BatchNorm scales them
     )  # fmt: skip

@@ -11,7 +11,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from stopgrad.data.dataset import Loaded
+from stopgrad.data.dataset import LoadedData
 from stopgrad.data.parts import ArrayPart, hold_out
 from stopgrad.data.settings import DataSettings
 from stopgrad.data.standard.archives import Official, damage_is_usage, locate, members
@@ -30,7 +30,7 @@ _BYTES = 3 * 96 * 96
 _CHUNK = 1000
 
 
-def load_stl10(settings: DataSettings) -> Loaded:
+def load_stl10(settings: DataSettings) -> LoadedData:
     """Load STL-10 from ``settings.dir``, archive or folder; `UsageError` if it is missing or damaged.
 
     It needs 2.9 GB of memory, less with ``limit``.
@@ -58,7 +58,7 @@ def load_stl10(settings: DataSettings) -> Loaded:
         for part, own in labels.items():
             if own.min() < 0 or own.max() >= len(classes):
                 raise UsageError(f"{part} has labels outside 1..{len(classes)}")
-    return Loaded(pretraining, val, test, classes, probe=probe)
+    return LoadedData(pretraining, val, test, classes, probe=probe)
 
 
 def _count(name: str, size: int) -> int:

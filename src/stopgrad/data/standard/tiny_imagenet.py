@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 import torch
 
-from stopgrad.data.dataset import Loaded
+from stopgrad.data.dataset import LoadedData
 from stopgrad.data.files.stores import Held
 from stopgrad.data.parts import ArrayPart, FilePart, fixed_permutation, held_out_count
 from stopgrad.data.settings import DataSettings
@@ -27,7 +27,7 @@ SIDE = 64
 Named = list[tuple[str, int]]  # file name, label
 
 
-def load_tiny_imagenet(settings: DataSettings) -> Loaded:
+def load_tiny_imagenet(settings: DataSettings) -> LoadedData:
     """Load Tiny-ImageNet from ``settings.dir``, archive or folder; `UsageError` if missing or damaged."""
     path = locate(TINY_IMAGENET, settings)
     with damage_is_usage(TINY_IMAGENET, path), open_files(TINY_IMAGENET, path) as (names, read):
@@ -45,7 +45,7 @@ def load_tiny_imagenet(settings: DataSettings) -> Loaded:
         }
         parts = {name: _decode(read, files, settings) for name, files in chosen.items()}
         classes = _class_names(read, names, wnids)
-    return Loaded(parts["train"], parts["val"], parts["test"], classes)
+    return LoadedData(parts["train"], parts["val"], parts["test"], classes)
 
 
 def _lines(read: Callable[[str], bytes], name: str, names: list[str]) -> list[str]:

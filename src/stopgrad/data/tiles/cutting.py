@@ -11,7 +11,7 @@ from stopgrad.data.decoding.decode import UnreadableImage, denied_as_unreadable,
 from stopgrad.data.decoding.formats.pillow import COLOUR
 from stopgrad.data.files.caches.file_checks import Checks, Ints
 from stopgrad.data.files.stores import Files
-from stopgrad.data.finding.folder_index import Index
+from stopgrad.data.finding.folder_index import FolderIndex
 from stopgrad.data.settings import DataSettings
 from stopgrad.data.skipped import Skipped
 from stopgrad.data.tiles._blank import lacking_data
@@ -29,7 +29,7 @@ _OF_CAMERAS = (".jpg", ".jpeg", ".heic", ".heif", ".hif", ".avif", ".webp")
 _TOO_LARGE = "exceeds limit"
 
 
-def suggested_tiles(index: Index, rows: Ints) -> list[str]:
+def suggested_tiles(index: FolderIndex, rows: Ints) -> list[str]:
     """Return a note if some of the images ``rows`` seem to be scenes, or files were too large to read."""
     pixels, name = index.checks.height * index.checks.width, index.store.name
     shrunk = [
@@ -45,7 +45,7 @@ def suggested_tiles(index: Index, rows: Ints) -> list[str]:
     ]
 
 
-def with_large_scenes(index: Index) -> Index:
+def with_large_scenes(index: FolderIndex) -> FolderIndex:
     """Return an index in which files over the limits are readable, if they can be read in parts."""
     if not (large := _too_large(index)):
         return index
@@ -66,7 +66,7 @@ def with_large_scenes(index: Index) -> Index:
     return replace(index, checks=checks, skipped=tuple(skipped))
 
 
-def cut(index: Index, rows: Ints, settings: DataSettings) -> tuple[Tiles, Checks, list[Skipped]]:
+def cut(index: FolderIndex, rows: Ints, settings: DataSettings) -> tuple[Tiles, Checks, list[Skipped]]:
     """Cut the scenes ``rows`` into tiles. Return these, their sizes and forms, and what is left out.
 
     Raises:
@@ -144,5 +144,5 @@ def _kept(scan: Scan, settings: DataSettings, blank: Counter[tuple[str, str]]) -
     return kept
 
 
-def _too_large(index: Index) -> list[int]:
+def _too_large(index: FolderIndex) -> list[int]:
     return sorted(row for row, reason in index.checks.reasons.items() if _TOO_LARGE in reason)

@@ -167,7 +167,7 @@ def _cached(key: str) -> Scan | None:
     return Scan(**{name: column.tolist() for name, column in columns.items()} | of_tiles)
 
 
-class _Task(NamedTuple):
+class _SceneTask(NamedTuple):
     """A scene's row among the files, its stamps, the size, the corners of some tiles, and its ground."""
 
     row: int
@@ -189,7 +189,7 @@ def _scanned(
     for row, scene in scenes.items():
         grid, step = corners(scene.height, scene.width, scene.size), max(1, _PIXELS // scene.size**2)
         tasks += [
-            _Task(row, scene.stamps, scene.size, grid[at : at + step], grounds[row])
+            _SceneTask(row, scene.stamps, scene.size, grid[at : at + step], grounds[row])
             for at in range(0, len(grid), step)
         ]
         counts.append(math.ceil(len(grid) / step))
@@ -216,7 +216,7 @@ def _scanned(
 
 
 def _done(
-    files: Files, nodata: float | None, workers: int | None, deadline: float, task: _Task
+    files: Files, nodata: float | None, workers: int | None, deadline: float, task: _SceneTask
 ) -> list[Look]:
     if time.time() > deadline:
         return []

@@ -10,28 +10,28 @@ from stopgrad.classifiers.batches import Examples, batch_figures
 from stopgrad.classifiers.labels import Labels, lots_of
 from stopgrad.embedding.on_demand import FolderVectors
 from stopgrad.jobs.counts import count_parts
-from stopgrad.jobs.fitting import DECIDED_BY, Answers
-from stopgrad.jobs.images import Collection, Source
+from stopgrad.jobs.fitting import DECIDED_BY, Predictions
+from stopgrad.jobs.images import EmbeddedImages, ImageSource
 from stopgrad.labels.batches import no_batches
 from stopgrad.labels.record.folder import batches_of
-from stopgrad.labels.record.known import Known
+from stopgrad.labels.record.known import KnownLabels
 from stopgrad.stored.run import Run
 
 IN_FULL = 300
 """Number of random images of a cascade that are compared, beside the labelled ones."""
 
 
-def check_batches(source: Source, asked: Mapping[str, Any], known: Known | None = None) -> None:
+def check_batches(source: ImageSource, asked: Mapping[str, Any], known: KnownLabels | None = None) -> None:
     """Raise `UsageError` if the settings that the user has ``asked`` for name batches that are not there."""
     found = batches_of(source.images) if known is None else known.batches
     if "batch" in asked and source.settings.names_batches and not found:
         raise no_batches(source.settings)
 
 
-def _in_full(examples: Examples, collection: Collection, batches: list[str | None]) -> Examples:
+def _in_full(examples: Examples, embedded: EmbeddedImages, batches: list[str | None]) -> Examples:
     """Give a sample its full vectors, since the cheap ones of a cascade show less of the batches."""
-    source, rows, wanted = collection.source, collection.rows, examples.labels.known
-    by_lot = [at for at in np.argsort(lots_of(collection.ids)) if batches[at] is not None]
+    source, rows, wanted = embedded.source, embedded.rows, examples.labels.known
+    by_lot = [at for at in np.argsort(lots_of(embedded.ids)) if batches[at] is not None]
     wanted[by_lot[:IN_FULL]] = True
     full, vectors = FolderVectors(source.loaded, source.images.part).full, examples.vectors.clone()
     usable = np.isin(rows, full.complete(rows[wanted], "Embedding a sample of the batches in full"))
@@ -39,26 +39,28 @@ def _in_full(examples: Examples, collection: Collection, batches: list[str | Non
     return examples._replace(vectors=vectors, usable=usable)
 
 
-def compare_batches(collection: Collection, answers: Answers, known: Known | None, notes: list[str]) -> None:
+def compare_batches(
+    embedded: EmbeddedImages, predictions: Predictions, known: KnownLabels | None, notes: list[str]
+) -> None:
     """Add the batches to the table, the counts and the figures. A saved classifier has nothing ``known``."""
-    source, answers.figures["batches"] = collection.source, None
+    source, predictions.figures["batches"] = embedded.source, None
     if known is None:
-        batches = list(map(batches_of(source.images).get, collection.rows.tolist()))
-        examples = Examples(collection.vectors, Labels.of({}, len(batches)))
+        batches = list(map(batches_of(source.images).get, embedded.rows.tolist()))
+        examples = Examples(embedded.vectors, Labels.of({}, len(batches)))
     else:
         batches = known.batches or []
-        examples = Examples(collection.vectors, known.labels, known.values, known.groups, known.inherited)
+        examples = Examples(embedded.vectors, known.labels, known.values, known.groups, known.inherited)
     if len(set(batches) - {None}) < 2:
         if source.settings.names_batches:
             notes.append("fewer than two batches were found, so none are compared")
         return
-    if DECIDED_BY in answers.columns:
-        examples = _in_full(examples, collection, batches)
+    if DECIDED_BY in predictions.columns:
+        examples = _in_full(examples, embedded, batches)
     if known is not None and known.learned.any():
         examples = examples.before(Run(source.loaded.folder.path).label_matrix)
     with phase("Comparing the batches", kept=False):
-        answers.figures["batches"] = batch_figures(examples, batches)
-    answers.columns["batch"] = batches
-    if classes := answers.model.classes:
+        predictions.figures["batches"] = batch_figures(examples, batches)
+    predictions.columns["batch"] = batches
+    if classes := predictions.model.classes:
         names = [name or "" for name in batches]
-        answers.figures["counts"]["batch"] = count_parts(names, answers.columns["class"], classes)
+        predictions.figures["counts"]["batch"] = count_parts(names, predictions.columns["class"], classes)

@@ -9,24 +9,24 @@ from stopgrad.errors import UsageError
 from stopgrad.jobs import earlier
 from stopgrad.jobs.cascade import UNSURE, Cascading, may_cascade
 from stopgrad.jobs.classifying._batches import check_batches
+from stopgrad.jobs.classifying._classification import Classification
 from stopgrad.jobs.classifying._from_saved import from_saved
-from stopgrad.jobs.classifying._outcome import Outcome
-from stopgrad.jobs.classifying._outputs import Outputs
+from stopgrad.jobs.classifying._outputs import OutputFiles
 from stopgrad.jobs.classifying._own_tables import labels_name
 from stopgrad.jobs.classifying._shift import report_unchecked
 from stopgrad.jobs.classifying._side_by_side import examples_of
-from stopgrad.jobs.fitting import Answers, fitted
-from stopgrad.jobs.images import Collection, Source
+from stopgrad.jobs.fitting import Predictions, fitted
+from stopgrad.jobs.images import EmbeddedImages, ImageSource
 from stopgrad.jobs.inputs import Inputs
-from stopgrad.jobs.model_files import FILE, Saved, save_model
-from stopgrad.jobs.purpose import Purpose
+from stopgrad.jobs.model_files import FILE, SavedModel, save_model
+from stopgrad.jobs.model_metadata import ModelMetadata
 from stopgrad.labels.objects.arrays import is_in_memory
-from stopgrad.labels.record.known import Known
+from stopgrad.labels.record.known import KnownLabels
 
 
-def from_labels(inputs: Inputs, outputs: Outputs, classifier: str | Path | None) -> Outcome:
+def from_labels(inputs: Inputs, outputs: OutputFiles, classifier: str | Path | None) -> Classification:
     """Fit a new model. Images without any label get the run's saved one."""
-    source, record = Source.labelled(inputs)
+    source, record = ImageSource.labelled(inputs)
     run, data, labels = inputs.run, source.inputs.data, source.inputs.labels
     added_to = earlier.resume(source, record, classifier)
     known, file = record.read(), source.loaded.folder.path / FILE
@@ -34,17 +34,17 @@ def from_labels(inputs: Inputs, outputs: Outputs, classifier: str | Path | None)
     if not known.labels.classes:
         if classifier or is_in_memory(labels) or labels not in (None, NONE) or not file.exists():
             raise _no_labels(source, notes)
-        outcome = from_saved(file, source.inputs, outputs, source)
-        outcome.notes += notes
-        return outcome
+        result = from_saved(file, source.inputs, outputs, source)
+        result.notes += notes
+        return result
     for table in record.tables:
         outputs.spare(table)
     check_batches(source, data, known)
-    purpose = Purpose.of(source, known)
+    metadata = ModelMetadata.of(source, known)
     outputs.check_maps(source)
-    collection, answers = _fitted(source, known, notes)
+    embedded, predictions = _fitted(source, known, notes)
     if added_to is not None:
-        report_unchecked(added_to, collection, answers)
+        report_unchecked(added_to, embedded, predictions)
     if classifier is not None or earlier.began_with_one(source, record):  # the run's classifier stays
         file = file.with_stem(file.stem + source.suffix)
     elif labels is None and not source.own and file.exists():  # its subfolders may be plates or days
@@ -52,21 +52,21 @@ def from_labels(inputs: Inputs, outputs: Outputs, classifier: str | Path | None)
             f"this folder has its own labels; to apply the run's, add --classifier {quote(str(run))}"
         )
         file = file.with_stem(file.stem + source.suffix)
-    return Outcome(
-        collection, answers, purpose, file, notes, known.take(collection.rows), labels_name(record)
+    return Classification(
+        embedded, predictions, metadata, file, notes, known.take(embedded.rows), labels_name(record)
     )
 
 
-def _fitted(source: Source, known: Known, notes: list[str]) -> tuple[Collection, Answers]:
+def _fitted(source: ImageSource, known: KnownLabels, notes: list[str]) -> tuple[EmbeddedImages, Predictions]:
     if may_cascade(source, known):
         if (cascaded := Cascading(source).fitted(known)) is not None:
             return cascaded
         notes.append(UNSURE)
-    collection = source.embedded()
-    return collection, fitted(collection, known.take(collection.rows))
+    embedded = source.embedded()
+    return embedded, fitted(embedded, known.take(embedded.rows))
 
 
-def _no_labels(source: Source, notes: list[str]) -> UsageError:
+def _no_labels(source: ImageSource, notes: list[str]) -> UsageError:
     why = f" ({'; '.join(notes)})" if notes else ""
     return UsageError(
         f"classify: no image of {source.settings.name} has a label{why}; sort some into subfolders of two or "
@@ -74,22 +74,22 @@ def _no_labels(source: Source, notes: list[str]) -> UsageError:
     )
 
 
-def keep(outcome: Outcome) -> None:
+def keep(result: Classification) -> None:
     """Save the new model. A note names the copy of the earlier one, unless that only had fewer labels."""
-    model, purpose = outcome.answers.model, outcome.purpose
-    source, labels = outcome.collection.source, outcome.answers.columns["label"]
-    examples = examples_of(source.images.part, outcome.collection.rows, labels if model.classes else None)
-    outcome.replaced = save_model(
-        model, purpose, outcome.file, source.loaded, outcome.answers.gate, source.inputs.exact, examples
+    model, metadata = result.predictions.model, result.metadata
+    source, labels = result.embedded.source, result.predictions.columns["label"]
+    examples = examples_of(source.images.part, result.embedded.rows, labels if model.classes else None)
+    result.replaced = save_model(
+        model, metadata, result.file, source.loaded, result.predictions.gate, source.inputs.exact, examples
     )
-    if outcome.replaced is None:
+    if result.replaced is None:
         return
     about = ""
     with suppress(UsageError):
-        old = Saved.read(outcome.replaced)
-        if set(old.model.classes) <= set(model.classes) and purpose.extends(old.purpose):
+        old = SavedModel.read(result.replaced)
+        if set(old.model.classes) <= set(model.classes) and metadata.extends(old.metadata):
             return
-        about = f" for '{old.purpose.question}'" if old.purpose.question else ""
-    outcome.notes.append(
-        f"the earlier classifier{about} is kept as --classifier {quote(str(outcome.replaced))}"
+        about = f" for '{old.metadata.question}'" if old.metadata.question else ""
+    result.notes.append(
+        f"the earlier classifier{about} is kept as --classifier {quote(str(result.replaced))}"
     )

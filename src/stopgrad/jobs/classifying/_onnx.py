@@ -13,27 +13,27 @@ import torch
 from stopgrad import jobs
 from stopgrad.classifiers.model import Model
 from stopgrad.errors import UsageError, require
-from stopgrad.jobs.images import Collection
+from stopgrad.jobs.images import EmbeddedImages
 from stopgrad.jobs.tables import replace_result
 
 CHECKED = 64
 """Number of vectors on which an export is checked."""
 
 
-def export_onnx(model: Model, collection: Collection, path: Path) -> list[str]:
+def export_onnx(model: Model, embedded: EmbeddedImages, path: Path) -> list[str]:
     """Write one file from pixels to the outputs of `Model`, and return the notes of `replace_result`.
 
     Its metadata has ``classes`` and ``input``.
     """
     onnx, runtime = require("onnx", "onnx"), require("onnxruntime", "onnx")
     with TemporaryDirectory() as folder:
-        inputs = collection.source.inputs
+        inputs = embedded.source.inputs
         exported = jobs.export(inputs.run, "onnx", folder, model=inputs.module)
         if Path(f"{exported['model']}.data").exists():
             raise UsageError("--onnx: the encoder is too large for one file; export it with stopgrad export")
         encoder = onnx.load(exported["model"])
         described = json.loads(Path(exported["description"]).read_bytes())
-    head = onnx.compose.add_prefix(_traced(model, collection.vectors[:CHECKED]), "head/")
+    head = onnx.compose.add_prefix(_traced(model, embedded.vectors[:CHECKED]), "head/")
     # the outputs get their names back; onnx 1.17 would prefix them even with rename_outputs=False
     for output, name in zip(head.graph.output, model.outputs, strict=True):
         head.graph.node.append(onnx.helper.make_node("Identity", [output.name], [name]))

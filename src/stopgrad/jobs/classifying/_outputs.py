@@ -6,20 +6,20 @@ from pathlib import Path
 from stopgrad._utils.progress import phase
 from stopgrad.data.files.storage import Place, check_writable, place_of, resolved
 from stopgrad.errors import UsageError, local_output, require
+from stopgrad.jobs.classifying._classification import Classification
 from stopgrad.jobs.classifying._geo_files import check_layers, write_layers
 from stopgrad.jobs.classifying._onnx import export_onnx
-from stopgrad.jobs.classifying._outcome import Outcome
 from stopgrad.jobs.classifying._own_tables import CLASSES, OwnTables
 from stopgrad.jobs.classifying.class_maps import draw_scenes
 from stopgrad.jobs.classifying.map_folder import LAYERS, TABLES, MapFolder
 from stopgrad.jobs.counts import count_columns
 from stopgrad.jobs.fitting import DECIDED_BY
-from stopgrad.jobs.images import Source
+from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.tables import check_result, write_result
 
 
 @dataclass(frozen=True)
-class Outputs:
+class OutputFiles:
     """The table or map ``out``, the table of ``counts``, and the ``onnx`` file, as far as they are wanted."""
 
     out: Place | None
@@ -27,7 +27,9 @@ class Outputs:
     onnx: str | Path | None
 
     @classmethod
-    def checked(cls, out: str | Path | None, counts: str | Path | None, onnx: str | Path | None) -> "Outputs":
+    def checked(
+        cls, out: str | Path | None, counts: str | Path | None, onnx: str | Path | None
+    ) -> "OutputFiles":
         """Return the outputs that a user has named; `UsageError` if one cannot be written."""
         outputs = cls(
             None if out is None else place_of(out), None if counts is None else place_of(counts), onnx
@@ -57,7 +59,7 @@ class Outputs:
             if resolved(place_of(labels)) in (resolved(place), resolved(MapFolder(place).place)):
                 raise UsageError(f"{flag} {place}: this is your table of labels; choose another name")
 
-    def check_maps(self, source: Source) -> None:
+    def check_maps(self, source: ImageSource) -> None:
         """Raise `UsageError` if the maps of these images cannot be written."""
         if self.out is None:
             return
@@ -66,56 +68,56 @@ class Outputs:
         if source.settings.tile:
             MapFolder(self.out).check()
 
-    def write_tables(self, outcome: Outcome) -> tuple[str | None, str | None]:
+    def write_tables(self, result: Classification) -> tuple[str | None, str | None]:
         """Write counts, table and maps. Return the place of the table, and the folder of the pictures."""
         if self.counts is not None:
-            _write_counts(outcome, self.counts)
+            _write_counts(result, self.counts)
         if self.out is None:
             return None, None
-        written = _write_table(outcome, self.out)
-        return str(written), _draw_maps(outcome, MapFolder(self.out))
+        written = _write_table(result, self.out)
+        return str(written), _draw_maps(result, MapFolder(self.out))
 
-    def write_onnx(self, outcome: Outcome) -> str | None:
+    def write_onnx(self, result: Classification) -> str | None:
         """Export the encoder with the model, and return the file."""
         if self.onnx is None:
             return None
         with phase("Exporting"):
-            outcome.notes += export_onnx(outcome.answers.model, outcome.collection, Path(self.onnx))
-        if outcome.is_lowered:
-            outcome.notes.append("the ONNX file sees no shift, so it is more confident than the table")
-        if DECIDED_BY in outcome.table:
-            outcome.notes.append("the ONNX file always uses the full encoder, so a few classes may differ")
+            result.notes += export_onnx(result.predictions.model, result.embedded, Path(self.onnx))
+        if result.is_lowered:
+            result.notes.append("the ONNX file sees no shift, so it is more confident than the table")
+        if DECIDED_BY in result.table:
+            result.notes.append("the ONNX file always uses the full encoder, so a few classes may differ")
         return str(self.onnx)
 
 
-def _write_counts(outcome: Outcome, place: Place) -> None:
-    if "class" in outcome.table:
-        columns = count_columns(outcome.answers.figures["counts"], outcome.table["class"])
-        outcome.notes += write_result(place, columns)
+def _write_counts(result: Classification, place: Place) -> None:
+    if "class" in result.table:
+        columns = count_columns(result.predictions.figures["counts"], result.table["class"])
+        result.notes += write_result(place, columns)
     else:
-        outcome.notes.append(f"{place} was not written: measurements have no classes to count")
+        result.notes.append(f"{place} was not written: measurements have no classes to count")
 
 
-def _write_table(outcome: Outcome, out: Place) -> Place:
+def _write_table(result: Classification, out: Place) -> Place:
     """Write the table or the map. Return its file, or a folder if each scene gets a file of its own."""
     if out.suffix.lower() in LAYERS:
         with phase("Writing the map", kept=False):
             out, notes = write_layers(
-                out, outcome.collection.part, outcome.table, outcome.answers.model.classes
+                out, result.embedded.part, result.table, result.predictions.model.classes
             )
     else:
-        notes = write_result(out, outcome.table)
+        notes = write_result(out, result.table)
         if isinstance(out, Path) and out.match(f"{CLASSES.stem}*{CLASSES.suffix}"):
-            OwnTables.of(outcome.collection.source, outcome.labels_name).remember(out)
-    outcome.notes += notes
+            OwnTables.of(result.embedded.source, result.labels_name).remember(out)
+    result.notes += notes
     return out
 
 
-def _draw_maps(outcome: Outcome, map_folder: MapFolder) -> str | None:
+def _draw_maps(result: Classification, map_folder: MapFolder) -> str | None:
     """Draw the classes of each scene, and return the folder of these pictures."""
-    answers = outcome.answers
-    classes = answers.model.classes
-    pictures = draw_scenes(outcome.collection, answers.columns["class" if classes else "value"], classes)
+    predictions = result.predictions
+    classes = predictions.model.classes
+    pictures = draw_scenes(result.embedded, predictions.columns["class" if classes else "value"], classes)
     maps = map_folder.replace(pictures)
-    outcome.notes += map_folder.notes
+    result.notes += map_folder.notes
     return maps

@@ -20,7 +20,7 @@ from stopgrad.data.parts import Part
 from stopgrad.data.sources import DataSettings
 from stopgrad.errors import ReadFailure
 from stopgrad.jobs.classifying.map_folder import MapFolder
-from stopgrad.jobs.images import Source
+from stopgrad.jobs.images import ImageSource
 from stopgrad.labels.record.places import suffix_of
 from stopgrad.labels.record.record import Record
 from stopgrad.labels.tables.sheet import as_text
@@ -39,7 +39,7 @@ class OwnTables:
     labels: str = ""
 
     @classmethod
-    def of(cls, source: Source, labels: str = "") -> "OwnTables":
+    def of(cls, source: ImageSource, labels: str = "") -> "OwnTables":
         """Return those of a finished run."""
         return cls(source.loaded.folder.path, source.settings, source.own, source.images.part, labels)
 

@@ -25,9 +25,9 @@ from stopgrad.data.finding.data_names import folder_of
 from stopgrad.embedding.on_demand import FolderVectors, FullVectors
 from stopgrad.jobs.classifying._own_tables import CLASSES, OwnTables
 from stopgrad.jobs.classifying._side_by_side import examples_of, examples_of_run, side_by_side
-from stopgrad.jobs.fitting import UNFAMILIAR, Answers
-from stopgrad.jobs.images import Collection, Source
-from stopgrad.jobs.model_files import FILE, Saved, save_model
+from stopgrad.jobs.fitting import UNFAMILIAR, Predictions
+from stopgrad.jobs.images import EmbeddedImages, ImageSource
+from stopgrad.jobs.model_files import FILE, SavedModel, save_model
 
 COMPARED, ALIGNED = 100, 600
 """In a cascade: the numbers of random images that pass the full encoder to be compared, and to be aligned."""
@@ -51,11 +51,11 @@ class ShiftFigures(TypedDict):
 class NewImages:
     """The images to which a saved classifier is applied."""
 
-    source: Source
+    source: ImageSource
     in_cascade: bool
 
     @cached_property
-    def collection(self) -> Collection:
+    def embedded(self) -> EmbeddedImages:
         """All of them, with full vectors."""
         return self.source.embedded()
 
@@ -73,22 +73,22 @@ class NewImages:
             rows = self._full.complete(drawn, "Embedding a sample in full")
             if len(rows):
                 return rows, self._full.of(rows)
-        return self.collection.rows, self.collection.vectors
+        return self.embedded.rows, self.embedded.vectors
 
 
 @dataclass(frozen=True)
-class Comparison:
+class ShiftComparison:
     """The ``shift`` from the ``original`` classifier, and the one to apply: ``saved`` in ``file``.
 
     ``obstacle`` is the reason not to align, whether or not that was ``asked`` for.
     """
 
-    original: Saved
+    original: SavedModel
     original_file: Path
     shift: Shift
     obstacle: str | None
     asked: bool
-    saved: Saved
+    saved: SavedModel
     file: Path
     remaining: Shift
     """The shift from ``saved``."""
@@ -96,7 +96,7 @@ class Comparison:
     @property
     def is_aligned(self) -> bool:
         """Whether an aligned classifier is applied, of now or of earlier."""
-        return self.saved.purpose.aligned_from is not None
+        return self.saved.metadata.aligned_from is not None
 
     @property
     def keeps_numbers(self) -> bool:
@@ -104,14 +104,14 @@ class Comparison:
         return self.saved.version == 1
 
 
-def compare(saved: Saved, file: Path, images: NewImages, align: bool) -> Comparison:
+def compare(saved: SavedModel, file: Path, images: NewImages, align: bool) -> ShiftComparison:
     """Measure the shift. With ``align``, save an aligned classifier, or find one for a few images."""
     model = saved.model
     vectors = images.sample(max(COMPARED, fewest_images(model) * 11 // 10))[1]  # some may be damaged
     with phase("Comparing the images", kept=False):
         shift = measure_shift(model, vectors)
-        reason = TWICE if saved.purpose.aligned_from else obstacle(model, vectors, shift)
-    found = Comparison(saved, file, shift, reason, align, saved, file, shift)
+        reason = TWICE if saved.metadata.aligned_from else obstacle(model, vectors, shift)
+    found = ShiftComparison(saved, file, shift, reason, align, saved, file, shift)
     if not align:
         return found
     origin = _digest(model)
@@ -125,7 +125,7 @@ def compare(saved: Saved, file: Path, images: NewImages, align: bool) -> Compari
         chosen = _best_fitting(candidates, vectors)
     if chosen is None or chosen == file:
         return found
-    saved = Saved.read(chosen)
+    saved = SavedModel.read(chosen)
     remaining = measure_shift(saved.model, vectors)
     return found if remaining.shifted else replace(found, saved=saved, file=chosen, remaining=remaining)
 
@@ -135,7 +135,7 @@ def _digest(model: Model) -> str:
     return hashlib.sha256(json.dumps(model.classes).encode() + save(model.state_dict())).hexdigest()
 
 
-def _save_aligned(saved: Saved, origin: str, images: NewImages, shift: Shift) -> Path:
+def _save_aligned(saved: SavedModel, origin: str, images: NewImages, shift: Shift) -> Path:
     source = images.source
     rows, vectors = images.sample(max(ALIGNED, shift.images))
     with phase("Aligning", kept=False):
@@ -145,16 +145,16 @@ def _save_aligned(saved: Saved, origin: str, images: NewImages, shift: Shift) ->
     file = source.loaded.folder.path / f"{PREFIX}-{name}.safetensors"
     classes = [model.classes[number] for number in model.scores(vectors).argmax(1).tolist()]
     examples = examples_of(source.images.part, rows, classes)
-    purpose = replace(saved.purpose, aligned_from=origin)
-    save_model(model, purpose, file, source.loaded, exact=saved.exact, examples=examples)
+    metadata = replace(saved.metadata, aligned_from=origin)
+    save_model(model, metadata, file, source.loaded, exact=saved.exact, examples=examples)
     return file
 
 
-def _earlier(source: Source, origin: str) -> Iterator[tuple[Path, Model]]:
+def _earlier(source: ImageSource, origin: str) -> Iterator[tuple[Path, Model]]:
     """Yield the run's alignments of the classifier with this hash."""
     for file in sorted(source.loaded.folder.path.glob(f"{PREFIX}-*.safetensors")):
-        saved = Saved.read(file)
-        if saved.purpose.aligned_from == origin:
+        saved = SavedModel.read(file)
+        if saved.metadata.aligned_from == origin:
             yield file, saved.model
 
 
@@ -174,19 +174,21 @@ def _best_fitting(models: Mapping[Path, Model], vectors: Tensor) -> Path | None:
     return list(models)[int(votes.argmax())] if votes.max() >= AFFECTED * len(vectors) else None
 
 
-def report_shift(found: Comparison, collection: Collection, answers: Answers, commands: list[str]) -> None:
+def report_shift(
+    found: ShiftComparison, embedded: EmbeddedImages, predictions: Predictions, commands: list[str]
+) -> None:
     """Add the comparison to the figures, lower the confidence, and draw shifted images beside the old."""
-    shift, columns, source = found.shift, answers.columns, collection.source
-    if (classes := answers.model.classes) and not found.keeps_numbers:
+    shift, columns, source = found.shift, predictions.columns, embedded.source
+    if (classes := predictions.model.classes) and not found.keeps_numbers:
         unfamiliar = torch.tensor([flag == UNFAMILIAR for flag in columns["flag"]])
         confidence = lowered(torch.tensor(columns["confidence"]), found.remaining, len(classes), unfamiliar)
         columns["confidence"] = [round(value, 4) for value in confidence.tolist()]
     elif found.remaining.shifted and not found.keeps_numbers:  # the intervals were measured on the old images
-        columns["low"] = columns["high"] = [None] * len(collection.ids)
+        columns["low"] = columns["high"] = [None] * len(embedded.ids)
     picture = source.loaded.folder.path / f"shift{source.suffix}.svg"
     if shift.shifted:
         old = found.original.examples or examples_of_run(source)
-        new = examples_of(source.images.part, collection.rows, columns.get("class"), list(old))
+        new = examples_of(source.images.part, embedded.rows, columns.get("class"), list(old))
         write_text(picture, side_by_side(old, new, of_run=not found.original.examples))
     else:
         picture.unlink(missing_ok=True)
@@ -199,23 +201,23 @@ def report_shift(found: Comparison, collection: Collection, answers: Answers, co
         picture=str(picture) if shift.shifted else None,
         next=commands,
     )
-    answers.figures.update(shifted=shift.shifted, shift=figures, aligned=found.is_aligned)
+    predictions.figures.update(shifted=shift.shifted, shift=figures, aligned=found.is_aligned)
 
 
-def report_unchecked(earlier: Path, collection: Collection, answers: Answers) -> None:
+def report_unchecked(earlier: Path, embedded: EmbeddedImages, predictions: Predictions) -> None:
     """Begin the verdict with a warning, if labels add to an ``earlier`` classifier and give no accuracy."""
-    figures, vectors = answers.figures, collection.vectors
-    if figures["accuracy"] or None not in answers.columns["label"]:
+    figures, vectors = predictions.figures, embedded.vectors
+    if figures["accuracy"] or None not in predictions.columns["label"]:
         return
-    if answers.gate is not None:
-        vectors = NewImages(collection.source, in_cascade=True).sample(COMPARED)[1]
+    if predictions.gate is not None:
+        vectors = NewImages(embedded.source, in_cascade=True).sample(COMPARED)[1]
     warning = "The classes and their counts are unchecked here"
-    if measure_shift(Saved.read(earlier).model, vectors).shifted:
+    if measure_shift(SavedModel.read(earlier).model, vectors).shifted:
         warning = f"These images differ from those of the earlier labels. {warning}, and may be far off"
     figures["verdict"] = f"{warning}. {figures['verdict']}"
 
 
-def _sentences(found: Comparison) -> list[str]:
+def _sentences(found: ShiftComparison) -> list[str]:
     shift, those = found.shift, "those that the classifier was made for"
     if shift.distance > LIMIT:
         says = [f"These images differ from {those} (shift {shift.distance:.2f}; up to {LIMIT} is usual)."]
@@ -245,7 +247,9 @@ def _sentences(found: Comparison) -> list[str]:
     return says
 
 
-def next_commands(found: Comparison, source: Source, data: Mapping[str, Any], out: object) -> list[str]:
+def next_commands(
+    found: ShiftComparison, source: ImageSource, data: Mapping[str, Any], out: object
+) -> list[str]:
     """Return the commands that recover from a shift. ``data`` are the user's data settings."""
     if not found.shift.shifted or folder_of(source.settings) is None:
         return []
@@ -253,7 +257,7 @@ def next_commands(found: Comparison, source: Source, data: Mapping[str, Any], ou
     for name, value in data.items():
         if name not in ("name", "labels") and value != (getattr(source.loaded.settings.data, name) or 0):
             words += ["--set", f"data.{name}={json.dumps(value, default=str)}"]
-    if not found.original.purpose.aligned_from and found.original_file != source.loaded.folder.path / FILE:
+    if not found.original.metadata.aligned_from and found.original_file != source.loaded.folder.path / FILE:
         words += ["--classifier", str(found.original_file)]
     commands = [["label", *words]]
     if found.obstacle is None and not found.asked:

@@ -11,7 +11,7 @@ from stopgrad.classifiers.labels import Ints
 from stopgrad.data.sources import Part
 from stopgrad.data.thumbnails import SMALL, small_jpegs
 from stopgrad.errors import UsageError
-from stopgrad.jobs.images import Source
+from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.model_files import Thumbnails
 
 ROWS, COLUMNS = 6, 4
@@ -36,10 +36,10 @@ def examples_of(
     return examples
 
 
-def examples_of_run(source: Source) -> Thumbnails:
+def examples_of_run(source: ImageSource) -> Thumbnails:
     """Return some of the run's images, if they are still there. Classifiers of format 1 have none."""
     try:
-        part = Source.unlabelled(source.home).images.part
+        part = ImageSource.unlabelled(source.home).images.part
     except UsageError:
         return {}
     return examples_of(part, np.arange(len(part)), None)

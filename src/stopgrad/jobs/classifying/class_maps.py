@@ -25,7 +25,7 @@ from stopgrad.data.tiles.grid import own_start
 from stopgrad.data.tiles.store import Tiles
 from stopgrad.data.workers.parallel import in_parallel
 from stopgrad.errors import require
-from stopgrad.jobs.images import Collection
+from stopgrad.jobs.images import EmbeddedImages
 
 SIDE = 640
 """The longer side of a scene in the picture."""
@@ -45,18 +45,20 @@ Legend = list[tuple[str, str]]
 
 
 def draw_scenes(
-    collection: Collection, answers: Sequence[Any], classes: Sequence[str]
+    embedded: EmbeddedImages, predictions: Sequence[Any], classes: Sequence[str]
 ) -> Iterator[tuple[str, str]]:
     """Yield the path of each scene, if there are any, with its picture.
 
-    ``answers`` has each tile's class, or its value if there are no ``classes``.
+    ``predictions`` has each tile's class, or its value if there are no ``classes``.
     """
-    part = collection.part
+    part = embedded.part
     if not isinstance(tiles := part.store, Tiles):
         return
-    legend, kinds = _by_class(answers, sorted(classes)) if classes else _by_value(np.array(answers, float))
+    legend, kinds = (
+        _by_class(predictions, sorted(classes)) if classes else _by_value(np.array(predictions, float))
+    )
     rows = np.fromiter(map(part.row, range(len(part))), np.int64)
-    overviews = collection.source.loaded.folder.vectors / "scenes"
+    overviews = embedded.source.loaded.folder.vectors / "scenes"
     for own in np.split(np.arange(len(rows)), np.flatnonzero(np.diff(tiles.scene[rows])) + 1):
         scene = int(tiles.scene[rows[own[0]]])
         if tiles.sides[scene].max() <= tiles.sizes[scene]:  # an ordinary image
@@ -75,10 +77,10 @@ def colours_of(classes: Sequence[str]) -> dict[str, str]:
     return dict(zip(sorted(classes), colours, strict=False))
 
 
-def _by_class(answers: Sequence[str], classes: Sequence[str]) -> tuple[Legend, Ints]:
+def _by_class(predictions: Sequence[str], classes: Sequence[str]) -> tuple[Legend, Ints]:
     """Return the legend of sorted classes, and each tile's place in it."""
     place = {name: number for number, name in enumerate(classes)}
-    return list(colours_of(classes).items()), np.array([place[name] for name in answers])
+    return list(colours_of(classes).items()), np.array([place[name] for name in predictions])
 
 
 def _by_value(values: np.ndarray) -> tuple[Legend, Ints]:

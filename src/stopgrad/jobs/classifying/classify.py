@@ -10,7 +10,7 @@ from stopgrad.errors import UsageError, local_input
 from stopgrad.jobs.classifying._batches import compare_batches
 from stopgrad.jobs.classifying._from_labels import from_labels, keep
 from stopgrad.jobs.classifying._from_saved import from_saved
-from stopgrad.jobs.classifying._outputs import Outputs
+from stopgrad.jobs.classifying._outputs import OutputFiles
 from stopgrad.jobs.classifying.classified import Classified
 from stopgrad.jobs.fitting import figure_notes
 from stopgrad.jobs.inputs import Data, Inputs, data_changes, job
@@ -67,24 +67,24 @@ def classify(
         if align:
             classifier = _to_align(inputs, classifier)
         local_input(classifier)
-        outputs = Outputs.checked(out, counts, onnx)
+        outputs = OutputFiles.checked(out, counts, onnx)
         if isinstance(labels, str | Path):
             outputs.spare(labels)
 
         if classifier is None or labels is not None or str(classifier) == NONE:
-            outcome = from_labels(inputs, outputs, classifier)
+            result = from_labels(inputs, outputs, classifier)
         else:
-            outcome = from_saved(Path(classifier), inputs, outputs, align=align)
-        collection, answers, known = outcome.collection, outcome.answers, outcome.known
-        compare_batches(collection, answers, known, outcome.notes)
+            result = from_saved(Path(classifier), inputs, outputs, align=align)
+        embedded, predictions, known = result.embedded, result.predictions, result.known
+        compare_batches(embedded, predictions, known, result.notes)
 
-        if answers.is_new:
-            keep(outcome)
-        table, maps = outputs.write_tables(outcome)
+        if predictions.is_new:
+            keep(result)
+        table, maps = outputs.write_tables(result)
         if known is not None:
-            outcome.notes += figure_notes(known, answers, has_scenes=bool(collection.source.settings.tile))
-        exported = outputs.write_onnx(outcome)
-    return Classified(outcome.entries(table, exported, maps), outcome.table)
+            result.notes += figure_notes(known, predictions, has_scenes=bool(embedded.source.settings.tile))
+        exported = outputs.write_onnx(result)
+    return Classified(result.entries(table, exported, maps), result.table)
 
 
 def _to_align(inputs: Inputs, classifier: str | Path | None) -> str | Path:

@@ -13,7 +13,7 @@ from stopgrad.classifiers.duplicates import find_groups
 from stopgrad.data.splits.partition import SPLIT_NAMES, UNUSED
 from stopgrad.jobs.cascade import embedded_for_candidates
 from stopgrad.jobs.duplicates._contents import picture, summaries
-from stopgrad.jobs.images import Collection, Source
+from stopgrad.jobs.images import EmbeddedImages, ImageSource
 from stopgrad.jobs.inputs import Data, Inputs, job
 from stopgrad.jobs.tables import check_table, write_result
 
@@ -49,10 +49,10 @@ def duplicates(
     if out is not None:
         check_table(out)
     with display(not quiet):
-        collection, _ = embedded_for_candidates(
-            Source.find(Inputs.open(run, data, device=device, model=model))
+        embedded, _ = embedded_for_candidates(
+            ImageSource.find(Inputs.open(run, data, device=device, model=model))
         )
-        groups, lost = _compare(collection, collection.source.settings.workers)
+        groups, lost = _compare(embedded, embedded.source.settings.workers)
     rows = [
         (name, number, split, group["across_splits"], group["exact"], score)
         for number, group in enumerate(groups, 1)
@@ -60,7 +60,7 @@ def duplicates(
     ]
     names = ("id", "group", "split", "across_splits", "exact", "score")
     columns = {name: [row[at] for row in rows] for at, name in enumerate(names)}
-    about = collection.described()
+    about = embedded.described()
     about["images"] -= len(lost)
     about["skipped"] += [{"path": name, "reason": "cannot be read any more"} for name in lost]
     if out is not None:
@@ -68,28 +68,28 @@ def duplicates(
     return Duplicates({**about, "out": out and str(out), "groups": groups}, columns)
 
 
-def groups_of(collection: Collection, workers: int | None = None) -> list[dict[str, Any]]:
+def groups_of(embedded: EmbeddedImages, workers: int | None = None) -> list[dict[str, Any]]:
     """Return the ``groups`` of `duplicates`. ``workers`` is as in the data settings."""
-    return _compare(collection, workers)[0]
+    return _compare(embedded, workers)[0]
 
 
-def _compare(collection: Collection, workers: int | None) -> tuple[list[dict[str, Any]], list[str]]:
+def _compare(embedded: EmbeddedImages, workers: int | None) -> tuple[list[dict[str, Any]], list[str]]:
     """Do `groups_of`. Also return the images that have a vector, but can no longer be read."""
-    part, splits, groups = collection.part, _splits(collection), list[dict[str, Any]]()
+    part, splits, groups = embedded.part, _splits(embedded), list[dict[str, Any]]()
     greys, digests, sizes = summaries(part, workers)
-    for rows, scores in find_groups(collection.vectors, greys, digests, sizes, partial(picture, part)):
+    for rows, scores in find_groups(embedded.vectors, greys, digests, sizes, partial(picture, part)):
         parts = [splits[row] for row in rows]
         about = {"across_splits": len(set(parts)) > 1, "exact": min(scores) == 1, "scores": scores}
-        groups.append({"ids": [collection.ids[row] for row in rows], "splits": parts, **about})
+        groups.append({"ids": [embedded.ids[row] for row in rows], "splits": parts, **about})
     groups.sort(key=lambda group: (not group["across_splits"], -len(group["ids"])))
-    return groups, [collection.ids[row] for row in np.flatnonzero(sizes == 0)]
+    return groups, [embedded.ids[row] for row in np.flatnonzero(sizes == 0)]
 
 
-def _splits(collection: Collection) -> list[str | None]:
+def _splits(embedded: EmbeddedImages) -> list[str | None]:
     """Return the splits that the user has made; or else those on which the run measured its accuracy."""
-    images = collection.source.images
-    names = [SPLIT_NAMES[number] for number in images.split[collection.rows]]
+    images = embedded.source.images
+    names = [SPLIT_NAMES[number] for number in images.split[embedded.rows]]
     if images.partition is not None and (given := images.partition.given):
         return [name if name in (*given, UNUSED) else "train" for name in names]
-    measured = images.partition is None or (collection.source.own and images.classes)
+    measured = images.partition is None or (embedded.source.own and images.classes)
     return [name if measured else None for name in names]

@@ -13,10 +13,10 @@ from stopgrad.classifiers.labels import RANDOM, Ints, Mask
 from stopgrad.data.usual_names import counted, some
 from stopgrad.errors import UsageError
 from stopgrad.jobs.finetuning.withheld import withheld, without
-from stopgrad.jobs.images import Source
+from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.labels.interpreter import same
-from stopgrad.labels.record.known import Known
+from stopgrad.labels.record.known import KnownLabels
 from stopgrad.labels.record.record import Record
 from stopgrad.runs.seen_labels import SeenLabels, seen_labels_of
 
@@ -28,9 +28,9 @@ FEWEST_IMAGES = 32
 class LabelledFolder:
     """Images with their labels. The ``held`` ones (N,) are withheld, and ``test`` (N,) is the test part."""
 
-    source: Source
+    source: ImageSource
     record: Record
-    known: Known
+    known: KnownLabels
     held: Mask
     test: Mask
 
@@ -61,7 +61,7 @@ class TrainingFolders:
     @classmethod
     def open(cls, inputs: Inputs, others: Inputs | None) -> "TrainingFolders":
         """Find the images and read the labels; `UsageError` if no network can be trained on them."""
-        source, record = Source.labelled(inputs)
+        source, record = ImageSource.labelled(inputs)
         check_labels(known := record.read())
         if record.folder.listed is None:
             raise UsageError(f"finetune: {source.settings.name} is not a folder; name a run of your images")
@@ -72,7 +72,7 @@ class TrainingFolders:
         return cls(own, late, None if others is None else _other_folder(others, known))
 
     @property
-    def for_teacher(self) -> Known:
+    def for_teacher(self) -> KnownLabels:
         """What the teacher may know. Its classes are those that the network learns."""
         return without(self.own.known, self.own.held)
 
@@ -99,7 +99,7 @@ class TrainingFolders:
             yield from self.other.known.notes
 
 
-def check_labels(known: Known) -> None:
+def check_labels(known: KnownLabels) -> None:
     """Raise `UsageError` unless a folder has enough images, and labels of two classes."""
     if known.values is not None:
         raise UsageError("finetune learns classes, but these labels are measurements; use stopgrad classify")
@@ -118,7 +118,7 @@ def check_labels(known: Known) -> None:
         )
 
 
-def _check_trained(known: Known) -> None:
+def _check_trained(known: KnownLabels) -> None:
     if (count := len(known.labels.classes)) < 2:
         raise UsageError(
             f"finetune: without the random sample and the test part, which are kept to test it, the labels "
@@ -126,9 +126,9 @@ def _check_trained(known: Known) -> None:
         )
 
 
-def _other_folder(inputs: Inputs, own: Known) -> LabelledFolder:
+def _other_folder(inputs: Inputs, own: KnownLabels) -> LabelledFolder:
     """Open the images of another lab. Their random and test labels are withheld, but none is set aside."""
-    source, record = Source.labelled(inputs)
+    source, record = ImageSource.labelled(inputs)
     known, test = record.read(), record.test_part()
     usual = set(map(same, own.labels.classes))
     if new := [name for name in known.labels.classes if same(name) not in usual]:

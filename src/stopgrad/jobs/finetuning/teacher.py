@@ -24,7 +24,7 @@ from stopgrad.errors import UsageError
 from stopgrad.jobs.cascade import held_out_vectors
 from stopgrad.jobs.finetuning.folders import TrainingFolders
 from stopgrad.jobs.fitting import stretched_of
-from stopgrad.jobs.images import Collection
+from stopgrad.jobs.images import EmbeddedImages
 
 FEWEST, MOST = 400, 3000
 """Bounds of the number of images without a label that pass the full encoder."""
@@ -124,7 +124,7 @@ def _fitted(folders: TrainingFolders, rows: Ints, vectors: Tensor) -> Fit:
         raise UsageError(
             f"finetune: no labelled image of the class '{lacking}' can be read; label another one"
         )
-    collection = Collection(source, [source.images.name(row) for row in rows], vectors, rows, {})
+    collection = EmbeddedImages(source, [source.images.name(row) for row in rows], vectors, rows, {})
     with phase("Asking the teacher", kept=False):
         stretched = stretched_of(collection, sample)
         return fit_classes(collection.space, sample.labels, ~sample.learned, sample.groups, stretched)

@@ -9,13 +9,13 @@ import numpy as np
 
 from stopgrad.classifiers.labels import RANDOM, Mask
 from stopgrad.classifiers.trust import FEWEST
-from stopgrad.labels.record.known import Known
+from stopgrad.labels.record.known import KnownLabels
 
 SHARE, MOST = 0.1, 500
 """Share of many labels that is set aside, and their largest number."""
 
 
-def withheld(known: Known, test: Mask) -> Mask:
+def withheld(known: KnownLabels, test: Mask) -> Mask:
     """Return the labels (N,) of the random sample and of the ``test`` part, and more if these are too few."""
     held = known.labels.known & (known.labels.labelled_as(RANDOM) | test)
     if (held & ~known.learned).sum() >= FEWEST:
@@ -32,7 +32,7 @@ def wanted(labels: int) -> int:
     return labels // 4 if labels < 2 * FEWEST else int(np.clip(SHARE * labels, FEWEST, MOST))
 
 
-def _with_some_set_aside(known: Known, held: Mask) -> Mask:
+def _with_some_set_aside(known: KnownLabels, held: Mask) -> Mask:
     """Add whole groups, in the order of their lots, which is the same for each run of these images.
 
     A group stays if the encoder has learned one of its labels, if it has the last labels of a class, or if
@@ -57,7 +57,7 @@ def _with_some_set_aside(known: Known, held: Mask) -> Mask:
     return held
 
 
-def without(known: Known, held: Mask) -> Known:
+def without(known: KnownLabels, held: Mask) -> KnownLabels:
     """Return what is known without these labels. Classes that only they have are left out."""
     labels = replace(known.labels, index=np.where(held, -1, known.labels.index), earlier=None)
     return replace(known, labels=labels).take(np.arange(len(held)))

@@ -20,13 +20,13 @@ from stopgrad.classifiers.ridge import in_turns
 from stopgrad.classifiers.space import Space
 from stopgrad.embedding import pipeline
 from stopgrad.embedding.cache import VectorCache
-from stopgrad.embedding.images import Images
+from stopgrad.embedding.images import ImageSet
 from stopgrad.embedding.on_demand import CheapVectors, FolderVectors
 from stopgrad.embedding.vector_store import RECORD
 from stopgrad.errors import UsageError
 from stopgrad.jobs.cascade import held_out_vectors, paired_rows
-from stopgrad.jobs.images import Source
-from stopgrad.labels.record.known import Known
+from stopgrad.jobs.images import ImageSource
+from stopgrad.labels.record.known import KnownLabels
 
 FIRST = 150
 """Number of images that labelling waits for."""
@@ -99,7 +99,7 @@ class Pool:
     is_complete: bool
 
 
-def drawable(known: Known, unreadable: Iterable[int]) -> choice.Lots:
+def drawable(known: KnownLabels, unreadable: Iterable[int]) -> choice.Lots:
     """Return lots (N,) by which no image is drawn that cannot be read."""
     lots = known.lots.copy()
     lots[[row for row in unreadable if known.labels.index[row] < 0]] = 1
@@ -152,7 +152,7 @@ class Supply:
         self._novel, self._of_head = self._order[:0], np.zeros(len(full.known), bool)
 
     @classmethod
-    def of(cls, source: Source) -> "Supply":
+    def of(cls, source: ImageSource) -> "Supply":
         """Return the supply of the vectors that `classify` will need too."""
         vectors = FolderVectors(source.loaded, source.images.part)
         return cls(vectors.full, vectors.cheap if source.may_be_cheap else None)
@@ -179,7 +179,7 @@ class Supply:
             if isinstance(vectors, VectorCache):
                 vectors.refresh()
 
-    def described(self, images: Images) -> dict[str, Any]:
+    def described(self, images: ImageSet) -> dict[str, Any]:
         """Return the counts of `Collection.described`, as far as the images have been read."""
         caches = [vectors for vectors in (self.full, self.cheap) if isinstance(vectors, VectorCache)]
         reused = np.any([vectors.known & ~vectors.computed for vectors in caches], axis=0)
@@ -194,7 +194,7 @@ class Supply:
             "notes": about["notes"],
         }
 
-    def next_task(self, known: Known) -> Task | None:
+    def next_task(self, known: KnownLabels) -> Task | None:
         """Return what to compute first; None if nothing is missing."""
         return next((task for task in self._tasks(known) if len(task.rows)), None)
 
@@ -242,7 +242,7 @@ class Supply:
         with phase("Embedding the first images", len(rows), kept=False):
             (self.cheap or self.full).compute(rows)
 
-    def _tasks(self, known: Known) -> Iterator[Task]:
+    def _tasks(self, known: KnownLabels) -> Iterator[Task]:
         labelled = in_turns(known.labels.index).numpy()
         ahead = 2 * AHEAD - int(known.labels.labelled_as(RANDOM).sum()) % AHEAD
         asked = np.concatenate([labelled[: choice.TEACHERS], choice.draw(known.labels, known.lots, ahead)])

@@ -21,7 +21,7 @@ from stopgrad.classifiers.space import Space
 from stopgrad.classifiers.trust import ByGroups
 from stopgrad.jobs.cascade import paired_rows
 from stopgrad.jobs.labelling._pool import Pool
-from stopgrad.labels.record.known import Known
+from stopgrad.labels.record.known import KnownLabels
 
 WITNESSES = 500
 """Number of images without a label that help to find doubtful ones after `refit`."""
@@ -35,12 +35,12 @@ class Scored(NamedTuple):
     predicted: Ints | None = None
 
 
-def can_fit(rows: Ints, known: Known) -> bool:
+def can_fit(rows: Ints, known: KnownLabels) -> bool:
     """Whether some rows have labels of two classes, or any label beside earlier ones."""
     return len(set(known.labels.index[rows]) - {-1}) >= (2 if known.labels.earlier is None else 1)
 
 
-def scored_exactly(pool: Pool, known: Known) -> Scored:
+def scored_exactly(pool: Pool, known: KnownLabels) -> Scored:
     """Score each label from the others."""
     inside = known.take(pool.rows)
     scored = _scored(fit_classes(pool.space, inside.labels, ~inside.learned, inside.groups), pool.rows, known)
@@ -56,7 +56,7 @@ class CascadeRounds:
         uncertain: the rows of the folder that the second round wants.
     """
 
-    def __init__(self, pool: Pool, known: Known) -> None:
+    def __init__(self, pool: Pool, known: KnownLabels) -> None:
         assert pool.cheap is not None
         self.pool, self.known, self._cheap = pool, known, pool.cheap
         self._paired = self._with_both(paired_rows(known.take(pool.rows), pool.cheap.of_head))
@@ -92,7 +92,7 @@ class CascadeRounds:
         return fit_cascade(pairs, inside.labels, ~inside.learned, inside.groups, first=first)
 
 
-def predictions(pool: Pool, known: Known) -> tuple[Ints, NDArray[np.float32]]:
+def predictions(pool: Pool, known: KnownLabels) -> tuple[Ints, NDArray[np.float32]]:
     """Return the classes (N,), and by how much each leads."""
     inside = known.take(pool.rows)
     labels = inside.labels
@@ -105,7 +105,9 @@ def predictions(pool: Pool, known: Known) -> tuple[Ints, NDArray[np.float32]]:
     )
 
 
-def doubts(pool: Pool, known: Known, matrix: NDArray[np.float32] | None) -> tuple[NDArray[np.float64], Ints]:
+def doubts(
+    pool: Pool, known: KnownLabels, matrix: NDArray[np.float32] | None
+) -> tuple[NDArray[np.float64], Ints]:
     """Return `Fit.doubt` (N,), and for doubtful labels the likelier class.
 
     ``matrix`` is the run's label matrix. It is undone, since it hides the wrong labels that it has learned.
@@ -119,7 +121,7 @@ def doubts(pool: Pool, known: Known, matrix: NDArray[np.float32] | None) -> tupl
     return _column(fit.doubt, rows, known), _classes(np.where(fit.doubtful, fit.instead, -1), rows, known)
 
 
-def _scored(fit: Fit, rows: Ints, known: Known) -> Scored:
+def _scored(fit: Fit, rows: Ints, known: KnownLabels) -> Scored:
     left_out = _classes(fit.left_out, rows, known)
     if fit.by_groups is None:
         return Scored(left_out)
@@ -127,7 +129,7 @@ def _scored(fit: Fit, rows: Ints, known: Known) -> Scored:
     return Scored(left_out, ByGroups(_classes(fit.by_groups.predicted, rows, known), groups))
 
 
-def _classes(numbers: Ints, rows: Ints, known: Known) -> Ints:
+def _classes(numbers: Ints, rows: Ints, known: KnownLabels) -> Ints:
     """Do `_column` for classes that are numbered as in ``known.take(rows)``."""
     if known.labels.earlier is not None:
         return _column(numbers, rows, known)
@@ -135,7 +137,7 @@ def _classes(numbers: Ints, rows: Ints, known: Known) -> Ints:
     return _column(np.append(present, -1)[numbers], rows, known)
 
 
-def _column(values: NDArray[Any], rows: Ints, known: Known) -> NDArray[Any]:
+def _column(values: NDArray[Any], rows: Ints, known: KnownLabels) -> NDArray[Any]:
     column = np.full(len(known.lots), -1, values.dtype)
     column[rows] = values
     return column

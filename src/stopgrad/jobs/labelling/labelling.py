@@ -24,7 +24,7 @@ from stopgrad.errors import UsageError
 from stopgrad.jobs import earlier
 from stopgrad.jobs.cascade import may_cascade
 from stopgrad.jobs.classifying._own_tables import OwnTables, labels_name
-from stopgrad.jobs.images import Collection, Source
+from stopgrad.jobs.images import EmbeddedImages, ImageSource
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling import _preview as preview
 from stopgrad.jobs.labelling._first_look import MOST, FirstLook
@@ -32,7 +32,7 @@ from stopgrad.jobs.labelling._improvement import Improvement, finetuned
 from stopgrad.jobs.labelling._new_run import NewRun
 from stopgrad.jobs.labelling._pool import FIRST, Pool, Supply, Task, drawable
 from stopgrad.labels.objects.arrays import LabelsLike
-from stopgrad.labels.record.known import Known
+from stopgrad.labels.record.known import KnownLabels
 from stopgrad.labels.record.record import Record
 from stopgrad.stored.run import Run
 
@@ -55,10 +55,10 @@ class Labelling:
     Until a run is finished, ``encoder`` is that `NewRun`.
     """
 
-    def __init__(self, inputs: Inputs, record: Record, encoder: Source | NewRun) -> None:
+    def __init__(self, inputs: Inputs, record: Record, encoder: ImageSource | NewRun) -> None:
         self.inputs, self.record, self.encoder = inputs, record, encoder
         record.read()  # a wrong table is reported before any long work
-        if isinstance(encoder, Source):
+        if isinstance(encoder, ImageSource):
             self.supply = Supply.of(encoder)
         else:
             first = FirstLook(record.images.part, encoder.settings.sources, encoder.settings.device)
@@ -70,7 +70,7 @@ class Labelling:
     @classmethod
     def open(cls, inputs: Inputs, classifier: str | Path | None = None) -> "Labelling":
         """Begin with a run. A table in a bucket or in another form is only read; the run's is written."""
-        source, record = Source.labelled(inputs, writing=True)
+        source, record = ImageSource.labelled(inputs, writing=True)
         earlier.begin(source, record, classifier)
         return cls(source.inputs, record, source)
 
@@ -99,21 +99,21 @@ class Labelling:
         return Labelling(source.inputs, self.record.with_run(source.loaded), source)
 
     @property
-    def source(self) -> Source:
+    def source(self) -> ImageSource:
         """The run with the images; `UsageError` if it is not finished."""
-        if not isinstance(self.encoder, Source):
+        if not isinstance(self.encoder, ImageSource):
             raise UsageError("This needs the encoder, which is still being adapted.")
         return self.encoder
 
     @property
     def folder(self) -> Path:
         """The folder of the run."""
-        return self.encoder.loaded.folder.path if isinstance(self.encoder, Source) else self.encoder.out
+        return self.encoder.loaded.folder.path if isinstance(self.encoder, ImageSource) else self.encoder.out
 
     @property
     def is_complete(self) -> bool:
         """Whether the run is finished, and all images are in the pool."""
-        return isinstance(self.encoder, Source) and self.pool.is_complete
+        return isinstance(self.encoder, ImageSource) and self.pool.is_complete
 
     @property
     def table(self) -> LabelsLike:
@@ -123,14 +123,14 @@ class Labelling:
     def described(self) -> dict[str, Any]:
         """Return what the results of all commands say about the images."""
         counts = self.supply.described(self.record.images)
-        if isinstance(self.encoder, Source):
+        if isinstance(self.encoder, ImageSource):
             counts["notes"] += crop_notes(self.record.images.oblong, self.encoder.loaded.embedder.resize.fit)
         counts["notes"] = [*self.warnings(), *counts["notes"]]
         return {"run": str(self.inputs.run), "data": self.record.settings.name, **counts}
 
     def warnings(self) -> list[str]:
-        """Return `Source.warnings`. For a folder, they give the command that goes on with a new run."""
-        if not isinstance(source := self.encoder, Source):
+        """Return `ImageSource.warnings`. For a folder, they give the command that goes on with a new run."""
+        if not isinstance(source := self.encoder, ImageSource):
             return []
         if not (general := source.warnings()) or not isinstance(folder := folder_of(source.settings), Path):
             return general
@@ -138,11 +138,11 @@ class Labelling:
         command = self._command("label", folder, data, _next_run(self.folder, "again"))
         return source.warnings(f"adapt again and keep your labels: {command}")
 
-    def collection(self, pool: Pool) -> Collection:
+    def collection(self, pool: Pool) -> EmbeddedImages:
         """Return the images of a complete pool with one kind of vectors, so that copies have equal ones."""
         ids = [self.record.ids[row] for row in pool.rows]
         vectors = pool.vectors if pool.cheap is None else pool.cheap.vectors
-        return Collection(self.source, ids, vectors, pool.rows, {})
+        return EmbeddedImages(self.source, ids, vectors, pool.rows, {})
 
     def offers(self, only_random: bool = False) -> list[choice.Offer]:
         """Return a few images to label. Chosen ones come from the pool, random ones from the whole folder."""
@@ -228,7 +228,7 @@ class Labelling:
     def improvement(self) -> Improvement | None:
         """How the labels can improve the encoder; None unless these are the images of a finished run."""
         source = self.encoder
-        if not isinstance(source, Source) or not source.own or folder_of(source.settings) is None:
+        if not isinstance(source, ImageSource) or not source.own or folder_of(source.settings) is None:
             return None
         return Improvement.of(source.loaded.learner is None, len(self.record.ids), self.inputs.has_objects)
 
@@ -257,25 +257,25 @@ class Labelling:
         given_settings = {name: value for name, value in self.inputs.data.items() if name != "labels"}
         return table, {**given_settings, "name": self.source.settings.name, "dir": self.source.settings.dir}
 
-    def next_task(self, known: Known) -> Task | None:
+    def next_task(self, known: KnownLabels) -> Task | None:
         """Do `Supply.next_task`. Last come the images that the accuracy of a cascade depends on."""
         task, pool = self.supply.next_task(known), self.pool
         if task is None and self._can_score(known, pool) and may_cascade(self.source, known):
             return self.supply.in_full(self._rounds_for(known, pool).uncertain)
         return task
 
-    def _scored(self, known: Known, pool: Pool) -> preview.Scored:
+    def _scored(self, known: KnownLabels, pool: Pool) -> preview.Scored:
         if not self._can_score(known, pool):
             return preview.Scored()
         if may_cascade(self.source, known):
             return self._rounds_for(known, pool).scored
         return preview.scored_exactly(pool, known)
 
-    def _can_score(self, known: Known, pool: Pool) -> bool:
+    def _can_score(self, known: KnownLabels, pool: Pool) -> bool:
         has_sample = RandomSample.of(known.labels, known.lots, known.later).size >= trust.FEWEST
-        return isinstance(self.encoder, Source) and has_sample and preview.can_fit(pool.rows, known)
+        return isinstance(self.encoder, ImageSource) and has_sample and preview.can_fit(pool.rows, known)
 
-    def _rounds_for(self, known: Known, pool: Pool) -> preview.CascadeRounds:
+    def _rounds_for(self, known: KnownLabels, pool: Pool) -> preview.CascadeRounds:
         rounds = self._rounds  # another thread may replace it
         if rounds is None or rounds.known is not known or rounds.pool is not pool:
             rounds = self._rounds = preview.CascadeRounds(pool, known)

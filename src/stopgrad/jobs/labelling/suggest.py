@@ -16,7 +16,7 @@ from stopgrad.data.files.storage import place_of
 from stopgrad.data.settings import NONE
 from stopgrad.errors import UsageError
 from stopgrad.jobs import earlier
-from stopgrad.jobs.images import Source
+from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inputs import Inputs, job
 from stopgrad.jobs.labelling._new_run import new_run_for
 from stopgrad.jobs.labelling._pool import FIRST, drawable
@@ -79,7 +79,7 @@ def suggest(
             earlier.refuse(classifier)
             new.adapt()
             inputs = inputs.with_run(new.out).with_data({})
-        source, record = Source.labelled(inputs, writing=True)
+        source, record = ImageSource.labelled(inputs, writing=True)
         afresh = labels is None and bool(record.read().labels.known.all())
         before = [] if afresh else record.tables
         record = record.continued_in(path, keep=not afresh)

@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from stopgrad.data.assemble import Column, Found
 from stopgrad.data.decoding.decode import printable
 from stopgrad.data.files.stores import Store
-from stopgrad.data.finding.folder_index import Index
+from stopgrad.data.finding.folder_index import FolderIndex
 from stopgrad.data.settings import NONE, DataSettings
 from stopgrad.data.tiles.grid import file_of
 from stopgrad.data.tiles.store import Tiles
@@ -26,7 +26,7 @@ from stopgrad.labels.tracking.reader import read_by_content
 
 
 @dataclass(frozen=True, eq=False)
-class Arrangement:
+class ImageFolders:
     """Where the images of a folder lie.
 
     Attributes:
@@ -35,13 +35,13 @@ class Arrangement:
         layout: what the names of the folders say.
     """
 
-    index: Index
+    index: FolderIndex
     files: list[int]
     members: Mapping[Folder, Iterable[int]]
     layout: Layout
 
 
-def with_labels(found: Found, folder: Arrangement, settings: DataSettings) -> Found:
+def with_labels(found: Found, folder: ImageFolders, settings: DataSettings) -> Found:
     """Attach labels, groups, splits and batches; `UsageError` if the table or the settings do not fit."""
     store, layout, rows = found.store, folder.layout, found.rows["train"].tolist()
 
@@ -65,7 +65,7 @@ def with_labels(found: Found, folder: Arrangement, settings: DataSettings) -> Fo
     return replace(labelled, batches=_batches(found, folder, table, settings))
 
 
-def _table(found: Found, folder: Arrangement, settings: DataSettings) -> LabelTable:
+def _table(found: Found, folder: ImageFolders, settings: DataSettings) -> LabelTable:
     """Match the rows of a table with the images: by content if that is recorded, and otherwise by name."""
     if folder.files and settings.labels not in (None, NONE):
         file = named_table(str(settings.labels), folder.index.store.root)
@@ -75,18 +75,18 @@ def _table(found: Found, folder: Arrangement, settings: DataSettings) -> LabelTa
     return _by_name(found, folder, settings)
 
 
-def _by_name(found: Found, folder: Arrangement, settings: DataSettings) -> LabelTable:
+def _by_name(found: Found, folder: ImageFolders, settings: DataSettings) -> LabelTable:
     tiles = found.store if isinstance(found.store, Tiles) else None
     return table_of(folder.index.store, folder.index.tables, folder.files, settings, tiles)
 
 
-def _groups_of_folders(folder: Arrangement, table: LabelTable, settings: DataSettings) -> dict[Folder, str]:
+def _groups_of_folders(folder: ImageFolders, table: LabelTable, settings: DataSettings) -> dict[Folder, str]:
     if settings.group is not None:
         return {one: "/".join(one) for one in folder.members if one and settings.group == "folder"}
     return {} if _overrules_layout(folder, table, settings) else folder.layout.group
 
 
-def _overrules_layout(folder: Arrangement, table: LabelTable, settings: DataSettings) -> bool:
+def _overrules_layout(folder: ImageFolders, table: LabelTable, settings: DataSettings) -> bool:
     """Whether a table has other classes than were guessed from the folders, not just other names for them."""
     if "label" not in table.columns or settings.layout != "auto":
         return False
@@ -97,7 +97,7 @@ def _overrules_layout(folder: Arrangement, table: LabelTable, settings: DataSett
     return not 1 < len(pairs) == len(dict(pairs)) == len({label for _, label in pairs})
 
 
-def _notes(store: Store, folder: Arrangement, table: LabelTable, settings: DataSettings) -> list[str]:
+def _notes(store: Store, folder: ImageFolders, table: LabelTable, settings: DataSettings) -> list[str]:
     """Return the notes on what is taken from the folders, and what from the table."""
     layout, has_labels = folder.layout, "label" in table.columns
     notes = [] if has_labels else list(layout.class_notes)
@@ -121,7 +121,7 @@ def _notes(store: Store, folder: Arrangement, table: LabelTable, settings: DataS
     return notes
 
 
-def _batches(found: Found, folder: Arrangement, table: LabelTable, settings: DataSettings) -> dict[int, str]:
+def _batches(found: Found, folder: ImageFolders, table: LabelTable, settings: DataSettings) -> dict[int, str]:
     """Return the batches by row. A table of labels may name few images, so metadata.csv is read too."""
     if settings.batch_column is None:
         return batches_in_paths(found.store, found.rows["train"].tolist(), settings)

@@ -15,7 +15,7 @@ from stopgrad.data.sources import AllImages, DataSettings, load_all
 from stopgrad.data.sources.objects import names_objects
 from stopgrad.data.splits.scenes import with_scenes
 from stopgrad.data.tiles.grid import file_of
-from stopgrad.embedding.images import Images, is_listed
+from stopgrad.embedding.images import ImageSet, is_listed
 from stopgrad.errors import ReadFailure, UsageError
 from stopgrad.labels.folders.folder_tables import without_label_rasters
 from stopgrad.labels.tracking.lines import Line
@@ -30,7 +30,7 @@ class Folder:
     """
 
     settings: DataSettings
-    images: Images
+    images: ImageSet
     found: Found | None = None
     listed: AllImages | None = None
     has_columns: bool = False
@@ -39,7 +39,7 @@ class Folder:
     def find(cls, settings: DataSettings, has_table: bool) -> "Folder":
         """Find the images without the table of the settings. Columns that they name may be another's."""
         if not is_listed(settings):
-            return cls(settings, Images.find(settings, named=True, asked="all"))
+            return cls(settings, ImageSet.find(settings, named=True, asked="all"))
         if (root := folder_of(settings)) is not None:
             settings = without_label_rasters(settings, settings.labels, root)
         bare = without_columns(settings).but(labels=NONE)
@@ -57,7 +57,7 @@ class Folder:
 
     @classmethod
     def _of(cls, settings: DataSettings, listed: AllImages, has_columns: bool = False) -> "Folder":
-        images = replace(Images.of(listed), notes=listed.partition.reading_notes)
+        images = replace(ImageSet.of(listed), notes=listed.partition.reading_notes)
         return cls(settings, images, listed.found, listed, has_columns)
 
     @cached_property
@@ -123,7 +123,7 @@ class Folder:
         return np.fromiter(map(part.row, range(len(part))), np.int64)
 
 
-def batches_of(images: Images) -> dict[int, str]:
+def batches_of(images: ImageSet) -> dict[int, str]:
     """Return the batches by row that paths, ``metadata.csv`` or a program have named."""
     if images.partition is None or not (named := images.partition.batches):
         return {}

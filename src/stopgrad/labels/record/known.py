@@ -16,7 +16,7 @@ from stopgrad.labels.interpreter import meanings, same
 
 
 @dataclass(frozen=True, eq=False)
-class Known:
+class KnownLabels:
     """The labels, and what decides which figures they can give.
 
     Attributes:
@@ -45,7 +45,7 @@ class Known:
     notes: tuple[str, ...]
     batches: list[str | None] | None = None
 
-    def added_to(self, earlier: Earlier | None, whatever_classes: bool = False) -> "Known":
+    def added_to(self, earlier: Earlier | None, whatever_classes: bool = False) -> "KnownLabels":
         """Return the same on top of the labels of other images, unless these answer another question."""
         if earlier is None or self.values is not None:
             return self
@@ -74,7 +74,7 @@ class Known:
             first = {group: str(group) for group in first}
         return [first.get(group, "") for group in groups]
 
-    def take(self, rows: Ints) -> "Known":
+    def take(self, rows: Ints) -> "KnownLabels":
         """Return the same for some of the images. Classes that none of them has are left out."""
         index = self.labels.index[rows]
         present = np.unique(index[index >= 0])

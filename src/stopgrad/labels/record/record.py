@@ -22,7 +22,7 @@ from stopgrad.labels.folders.folder_tables import without_label_rasters
 from stopgrad.labels.interpreter import one_spelling, same
 from stopgrad.labels.objects.arrays import LabelsLike, is_in_memory, table_for
 from stopgrad.labels.record.folder import Folder
-from stopgrad.labels.record.known import Known, joined
+from stopgrad.labels.record.known import KnownLabels, joined
 from stopgrad.labels.record.layers import Finder, Layers, columns_of
 from stopgrad.labels.record.lots import Draw
 from stopgrad.labels.record.places import Places, are_own, link_to
@@ -77,7 +77,7 @@ class Record:
         self._earlier: Earlier | None = None
         self._whatever_classes = False
         self._threads = RLock()
-        self._last: tuple[list[Said], Known] | None = None
+        self._last: tuple[list[Said], KnownLabels] | None = None
 
     @classmethod
     def of_run(
@@ -96,7 +96,7 @@ class Record:
         """The tables whose labels hold."""
         return [table.place for table in self._layers.tables]
 
-    def read(self) -> Known:
+    def read(self) -> KnownLabels:
         """Return what is known now; `UsageError` names a line that is wrong."""
         with self._threads:
             said = [table.read() for table in (*self._layers.for_groups, *self._layers.tables)]
@@ -372,7 +372,7 @@ class Record:
             polygons |= {row: f"{number}/{line.polygon}" for row, line in said.lines.items() if line.polygon}
         return polygons
 
-    def _known(self) -> Known:
+    def _known(self) -> KnownLabels:
         tables, count, overruled = self._said(), len(self.ids), list[int]()
         lines = self._current(tables, overruled)
         labels, values = Labels.of(_entries(lines), count), None
@@ -388,7 +388,7 @@ class Record:
         learned = inherited = np.zeros(count, bool)
         if self._learned is not None:
             learned, inherited = self._learned.among(labels.known)
-        return Known(
+        return KnownLabels(
             labels=labels,
             values=values,
             question=next((said.question for said in tables if said.classes), ""),

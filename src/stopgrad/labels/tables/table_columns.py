@@ -163,7 +163,7 @@ def find_roles(
     ``of_classes`` are the headings of columns whose type is made for classes.
     """
     unwanted = {role: None for role in ("image", "label", "group", "batch") if role not in roles}
-    search = _Search(header, rows, settings.but(**unwanted))
+    search = _RoleSearch(header, rows, settings.but(**unwanted))
     search.take_named()
     if "label" in roles:
         search.find_by_heading("label", [header.index(title) for title in of_classes])
@@ -174,7 +174,7 @@ def find_roles(
     return search
 
 
-class _Search(Columns):
+class _RoleSearch(Columns):
     """The steps that give columns their roles. Each chooses among those that the earlier ones have left."""
 
     def __init__(self, header: list[str], rows: list[list[str]], settings: DataSettings) -> None:
@@ -264,7 +264,7 @@ class _Search(Columns):
         return self.rows
 
 
-class _SearchWithNames(_Search):
+class _SearchWithNames(_RoleSearch):
     """The further steps for a table whose rows name their images."""
 
     def __init__(

@@ -9,13 +9,13 @@ from stopgrad.classifiers.earlier import group_hashes
 from stopgrad.data.tiles.store import Tiles
 from stopgrad.errors import UsageError
 from stopgrad.jobs.channels import are_misplaced, bands_for, in_use, listed, stored_channels
-from stopgrad.jobs.images import Source
-from stopgrad.labels.record.known import Known
+from stopgrad.jobs.images import ImageSource
+from stopgrad.labels.record.known import KnownLabels
 from stopgrad.labels.record.places import Places
 
 
 @dataclass(frozen=True)
-class Purpose:
+class ModelMetadata:
     """The defaults stand for a classifier of format 1, which did not say.
 
     Attributes:
@@ -37,7 +37,7 @@ class Purpose:
     run_table: str | None = field(default=None, compare=False)
 
     @classmethod
-    def of(cls, source: Source, known: Known) -> "Purpose":
+    def of(cls, source: ImageSource, known: KnownLabels) -> "ModelMetadata":
         """Describe a classifier for these images and labels."""
         settings = source.settings
         stored = stored_channels(source.images.part, settings)
@@ -49,7 +49,7 @@ class Purpose:
         labels = int(known.labels.known.sum())
         return cls(known.question, labels, cutting, channels, groups=groups, run_table=table_digest(source))
 
-    def extends(self, other: "Purpose") -> bool:
+    def extends(self, other: "ModelMetadata") -> bool:
         """Whether it differs from another only in having more labels."""
         has_more = other.labels is not None and other.labels < (self.labels or 0)
         return has_more and replace(other, labels=self.labels) == self
@@ -64,7 +64,7 @@ class Purpose:
             return dict(data)
         return {name: value or 0 for name, value in self.cutting.items()} | dict(data)
 
-    def bands(self, source: Source, are_chosen: bool, notes: list[str]) -> list[int] | None:
+    def bands(self, source: ImageSource, are_chosen: bool, notes: list[str]) -> list[int] | None:
         """Return other ``data.bands``, if the files need them and the user's have not been chosen.
 
         Raises:
@@ -87,7 +87,7 @@ class Purpose:
         return None
 
 
-def table_digest(source: Source) -> str | None:
+def table_digest(source: ImageSource) -> str | None:
     """Return the SHA-256 of the run's own table of labels, if any. Unlike a date, it survives a copy."""
     table = Places(source.loaded.folder.path, suffix="").last
     return None if table is None else hashlib.sha256(table.read_bytes()).hexdigest()

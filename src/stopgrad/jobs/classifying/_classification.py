@@ -7,23 +7,23 @@ from pathlib import Path
 from typing import Any
 
 from stopgrad.data.tiles.store import map_columns_last
-from stopgrad.jobs.fitting import CHEAP, DECIDED_BY, DOUBTFUL, FIGURES, FULL, LABEL, UNFAMILIAR, Answers
-from stopgrad.jobs.images import Collection
-from stopgrad.jobs.purpose import Purpose
-from stopgrad.labels.record.known import Known
+from stopgrad.jobs.fitting import CHEAP, DECIDED_BY, DOUBTFUL, FIGURES, FULL, LABEL, UNFAMILIAR, Predictions
+from stopgrad.jobs.images import EmbeddedImages
+from stopgrad.jobs.model_metadata import ModelMetadata
+from stopgrad.labels.record.known import KnownLabels
 from stopgrad.stored.run import Run
 
 
 @dataclass
-class Outcome:
+class Classification:
     """The answers for a collection, and the ``file`` of their model. A new model has ``known`` labels."""
 
-    collection: Collection
-    answers: Answers
-    purpose: Purpose
+    embedded: EmbeddedImages
+    predictions: Predictions
+    metadata: ModelMetadata
     file: Path
     notes: list[str]
-    known: Known | None = None
+    known: KnownLabels | None = None
     labels_name: str = ""
     replaced: Path | None = None
     is_lowered: bool = False
@@ -32,33 +32,33 @@ class Outcome:
     @cached_property
     def table(self) -> dict[str, list[Any]]:
         """The columns, with a row for each image."""
-        table = {"id": self.collection.ids, **self.collection.positions, **self.answers.columns}
+        table = {"id": self.embedded.ids, **self.embedded.positions, **self.predictions.columns}
         if self.known is not None and any(groups := self.known.group_column()):
             table["group"] = [name or None for name in groups]  # in case the table is given back as labels
         return map_columns_last(table)
 
     def entries(self, out: str | None, onnx: str | None, maps: str | None) -> dict[str, Any]:
         """Return the entries of `Classified`, with the names of the files that were written."""
-        answers, about = self.answers, self.collection.described()
-        flags = Counter(answers.columns["flag"])
+        predictions, about = self.predictions, self.embedded.described()
+        flags = Counter(predictions.columns["flag"])
         return {
             **about,
             "out": out,
             "classifier": str(self.file),
-            "question": self.purpose.question or None,
+            "question": self.metadata.question or None,
             "replaced": self.replaced and str(self.replaced),
             "onnx": onnx,
             "onnx_model": onnx and self._exported(Path(onnx)),
             "maps": maps,
-            "fitted": answers.is_new,
-            "labels": sum(label is not None for label in answers.columns["label"]),
+            "fitted": predictions.is_new,
+            "labels": sum(label is not None for label in predictions.columns["label"]),
             **dict.fromkeys(FIGURES),
             "shifted": None,
             "shift": None,
             "aligned": False,
             "confusions": [],
             "counts": {},
-            **answers.figures,
+            **predictions.figures,
             DECIDED_BY: _deciders(self.table),
             "unfamiliar": flags[UNFAMILIAR],
             "doubtful": flags[DOUBTFUL],
@@ -67,11 +67,11 @@ class Outcome:
 
     @cached_property
     def _run(self) -> Run:
-        return Run(self.collection.source.loaded.folder.path)
+        return Run(self.embedded.source.loaded.folder.path)
 
     def _exported(self, file: Path) -> dict[str, Any]:
         """Say which encoder an ONNX file holds, and the accuracy of that model, which has no cascade."""
-        figures = self.answers.without_gate or self.answers.figures
+        figures = self.predictions.without_gate or self.predictions.figures
         return {
             "encoder": "fine-tuned" if self._run.is_finetuned else "full",
             "megabytes": file.stat().st_size / 1e6,
