@@ -25,9 +25,9 @@ from stopgrad.classifiers.space import Space
 from stopgrad.errors import UsageError
 from stopgrad.jobs.finetuning.finetune import finetune
 from stopgrad.jobs.inputs import Inputs
+from stopgrad.jobs.labelling._cascade import CascadeRounds
 from stopgrad.jobs.labelling._improvement import Improvement
 from stopgrad.jobs.labelling._new_run import NewRun, new_run_for
-from stopgrad.jobs.labelling._preview import CascadeRounds
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.jobs.model_files import SavedModel
 from stopgrad.label_page.api import LabelPage
@@ -40,10 +40,10 @@ from stopgrad.training.finetuning.comparison import Comparison
 @pytest.fixture(autouse=True)
 def large_folder(monkeypatch, tmp_path):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("stopgrad.jobs.images.LARGE", 100)
+    monkeypatch.setattr("stopgrad.jobs.inference.cascade.LARGE", 100)
     monkeypatch.setattr("stopgrad.jobs.labelling.labelling.FIRST", 20)
-    monkeypatch.setattr("stopgrad.jobs.cascade.PAIRS", 30)
-    monkeypatch.setattr("stopgrad.jobs.cascade.FRESH", 10)
+    monkeypatch.setattr("stopgrad.jobs.inference.cascade.PAIRS", 30)
+    monkeypatch.setattr("stopgrad.jobs.inference.cascade.FRESH", 10)
 
 
 @pytest.fixture(autouse=True)
@@ -114,7 +114,7 @@ def test_the_page_states_the_accuracy_that_classify_delivers(warm_run, monkeypat
         return of_page[-1]
 
     of_page = []
-    monkeypatch.setattr("stopgrad.jobs.labelling._preview.fit_cascade", fit_and_keep)
+    monkeypatch.setattr("stopgrad.jobs.labelling._cascade.fit_cascade", fit_and_keep)
     work = Labelling.open(Inputs.open(warm_run, None, None, "cpu"))
     for only_random in [False] * 5 + [True] * 6:
         for row, asked, _ in work.offers(only_random):

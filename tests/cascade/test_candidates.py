@@ -16,7 +16,7 @@ from stopgrad.jobs.inputs import Inputs
 
 @pytest.fixture(autouse=True)
 def _large(monkeypatch):
-    monkeypatch.setattr("stopgrad.jobs.images.LARGE", 10)
+    monkeypatch.setattr("stopgrad.jobs.inference.cascade.LARGE", 10)
 
 
 def full_vectors(run, folder):

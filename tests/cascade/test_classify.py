@@ -12,7 +12,7 @@ from stopgrad.data.decoding.decode import UnreadableImage
 from stopgrad.embedding.cheap import CheapHead
 from stopgrad.embedding.squares import Squares
 from stopgrad.errors import UsageError
-from stopgrad.jobs import cascade
+from stopgrad.jobs.inference import cascade
 from stopgrad.stored.run import RunFolder
 
 from .conftest import vectors_of
@@ -24,7 +24,7 @@ LABELS = {f"{i:03}.png": "abc"[i % 3] for i in range(24)}
 def _small_folders_are_large(monkeypatch):
     for name, value in {"PAIRS": 60, "FRESH": 10, "LIKELIEST": 6}.items():
         monkeypatch.setattr(cascade, name, value)
-    monkeypatch.setattr("stopgrad.jobs.images.LARGE", 100)
+    monkeypatch.setattr("stopgrad.jobs.inference.cascade.LARGE", 100)
     monkeypatch.setattr("stopgrad.jobs.classifying._shift.COMPARED", 10)
 
 

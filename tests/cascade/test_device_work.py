@@ -21,7 +21,7 @@ from stopgrad.networks.adapted import Source
 @pytest.fixture
 def work(cheap_run, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("stopgrad.jobs.images.LARGE", 100)
+    monkeypatch.setattr("stopgrad.jobs.inference.cascade.LARGE", 100)
     monkeypatch.setattr("stopgrad.jobs.labelling.labelling.FIRST", 20)
     return Labelling.open(Inputs.open(cheap_run, None, "labels.csv", "cpu"))
 

@@ -26,9 +26,9 @@ def project(written_by):
 @pytest.fixture
 def large(monkeypatch):
     """The folder is large enough for a cascade."""
-    monkeypatch.setattr("stopgrad.jobs.images.LARGE", 100)
+    monkeypatch.setattr("stopgrad.jobs.inference.cascade.LARGE", 100)
     for name, value in {"PAIRS": 60, "FRESH": 10, "LIKELIEST": 6}.items():
-        monkeypatch.setattr(f"stopgrad.jobs.cascade.{name}", value)
+        monkeypatch.setattr(f"stopgrad.jobs.inference.cascade.{name}", value)
 
 
 def columns(table):

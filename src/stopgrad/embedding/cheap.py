@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 import numpy as np
 import torch
+from numpy.typing import NDArray
 from torch import Tensor, nn
 
 from stopgrad._utils import progress
@@ -21,6 +22,7 @@ from stopgrad.data.sources import Part
 from stopgrad.data.views import scaled
 from stopgrad.embedding.squares import Squares
 from stopgrad.errors import UsageError
+from stopgrad.evaluation._nearest import nearest
 from stopgrad.evaluation.forward import Forward
 from stopgrad.networks.adapted import Adapted, Source
 from stopgrad.networks.encoders import Encoder
@@ -169,3 +171,15 @@ def with_cheap_encoder(loaded: LoadedRun, head: CheapHead) -> LoadedRun:
 def _quick(resize: Resize) -> Resize:
     """Return the same framing with the interpolation that torch computes, which is faster than Pillow's."""
     return resize.but(interpolation="bilinear")
+
+
+def held_out_vectors(head: CheapHead, cheap: Tensor) -> tuple[Tensor, NDArray[np.bool_]]:
+    """Return cheap vectors (N, D) that no image's own full vector has shaped, and which were replaced.
+
+    The head's images are recognised by their vectors, since names may change or be used again.
+    """
+    rows = nearest(head.fitted - head.bias, cheap - head.bias, 1)[1][:, 0]
+    spread = (head.fitted - head.bias).norm(dim=1).mean()
+    found = (cheap[rows] - head.fitted).norm(dim=1) <= 0.01 * spread
+    rows, first = map(torch.from_numpy, np.unique(rows[found].numpy(), return_index=True))  # of copies
+    return cheap.index_copy(0, rows, head.held_out[found][first]), np.isin(np.arange(len(cheap)), rows)

@@ -14,8 +14,8 @@ from stopgrad.classifiers._joined_groups import MOST_JOINED, are_most_joined, jo
 from stopgrad.classifiers.cascade import Gate
 from stopgrad.classifiers.classifier import Fit, fit_classes
 from stopgrad.classifiers.held_out import Stretched
-from stopgrad.classifiers.labels import Ints, Mask
-from stopgrad.classifiers.model import Model, chance_of, lead
+from stopgrad.classifiers.labels import Ints
+from stopgrad.classifiers.model import Model, lead
 from stopgrad.classifiers.regression import fit_assessed
 from stopgrad.jobs.counts import count_classes
 from stopgrad.jobs.images import EmbeddedImages
@@ -24,13 +24,11 @@ from stopgrad.stored.run import Run
 
 UNFAMILIAR, DOUBTFUL = "unfamiliar", "doubtful label"
 """The values of the column ``flag``."""
-DECIDED_BY, CHEAP, FULL, LABEL = "decided_by", "cheap", "full", "label"
-"""The column that a cascade adds, and its values."""
 FIGURES = (
     "classes", "accuracy", "headline", "random_needed", "new_groups", "cross_validated", "scored_on",
-    "calibrated", "error",
+    "calibrated", "error", "decided_by",
 )  # fmt: skip
-"""The entries of the result that only some kinds of answers have."""
+"""The entries of the result that only some kinds of predictions have."""
 
 
 class Predictions(NamedTuple):
@@ -41,22 +39,15 @@ class Predictions(NamedTuple):
     figures: dict[str, Any]
     is_new: bool = True
     gate: Gate | None = None
+    """Is saved with the model."""
     groups: torch.Tensor | None = None
     """Those that the figures hold out, see `joined_groups`."""
-    without_gate: dict[str, Any] | None = None
-    """Of a new cascade: the figures of the model on full vectors alone."""
-
-
-class Routed(NamedTuple):
-    """The gate of a cascade, where it has let the cheap vector decide, and the deciding scores (N, T)."""
-
-    gate: Gate
-    by_cheap: Mask
-    scores: torch.Tensor
+    exact_figures: dict[str, Any] | None = None
+    """If not all vectors were full ones: the figures of the model on those alone."""
 
 
 def fitted(embedded: EmbeddedImages, known: KnownLabels) -> Predictions:
-    """Fit a classifier, or a regression to measurements. ``known`` is about the collection's images."""
+    """Fit a classifier, or a regression to measurements. ``known`` is about the embedded images."""
     return _classes(embedded, known) if known.values is None else _values(embedded, known, known.values)
 
 
@@ -68,14 +59,18 @@ def _classes(embedded: EmbeddedImages, known: KnownLabels) -> Predictions:
 
 
 def from_fit(
-    fit: Fit, embedded: EmbeddedImages, known: KnownLabels, routed: Routed | None = None
+    fit: Fit,
+    embedded: EmbeddedImages,
+    known: KnownLabels,
+    outputs: dict[str, torch.Tensor] | None = None,
+    scores: torch.Tensor | None = None,
 ) -> Predictions:
-    """Return the table and the figures of a fitted classifier."""
+    """Return the table and the figures of a fitted classifier, by default from its own outputs and scores."""
     labels = known.labels
     with phase("Classifying", kept=False):
-        columns = _columns(fit.model, embedded, routed)
+        columns = _columns(fit.model, outputs or fit.model.predict(embedded.vectors))
         if fit.by_groups is not None:
-            scores = fit.model.scores(embedded.vectors) if routed is None else routed.scores
+            scores = fit.model.scores(embedded.vectors) if scores is None else scores
             confidence = fit.confidence(lead(scores))
             columns["confidence"] = [round(value, 4) for value in confidence.tolist()]
     for row in np.flatnonzero(labels.known):
@@ -85,8 +80,6 @@ def from_fit(
         doubtful = fit.against[row] > 0
         columns["flag"][row] = DOUBTFUL if doubtful else None
         columns["instead"][row] = labels.classes[fit.instead[row]] if doubtful else None
-        if routed is not None:
-            columns[DECIDED_BY][row] = LABEL
     numbers = {name: number for number, name in enumerate(labels.classes)}
     predicted = np.array([numbers[name] for name in columns["class"]])
     figures = figures_of(fit, known, predicted)
@@ -94,8 +87,7 @@ def from_fit(
     figures["counts"] = count_classes(embedded, known.group_names, columns["class"], labels.classes)
     sizes = Counter(columns["class"])
     figures["classes"] = [{**one, "images": sizes[one["name"]]} for one in figures["classes"]]
-    gate = None if routed is None else routed.gate
-    return Predictions(fit.model, columns, figures, gate=gate, groups=fit.groups)
+    return Predictions(fit.model, columns, figures, groups=fit.groups)
 
 
 def figures_of(fit: Fit, known: KnownLabels, predicted: Ints | None = None) -> dict[str, Any]:
@@ -120,7 +112,7 @@ def stretched_of(embedded: EmbeddedImages, known: KnownLabels) -> Stretched | No
 
 def _values(embedded: EmbeddedImages, known: KnownLabels, values: NDArray[np.float64]) -> Predictions:
     model, figures = fit_assessed(embedded.space, values, known.groups, ~known.learned)
-    columns = _columns(model, embedded)
+    columns = _columns(model, model.predict(embedded.vectors))
     columns["label"] = [None if np.isnan(value) else value for value in values.tolist()]
     groups = joined_groups(embedded.vectors, np.isfinite(values), known.groups)
     return Predictions(model, columns, figures, groups=groups)
@@ -153,9 +145,11 @@ def figure_notes(known: KnownLabels, predictions: Predictions, has_scenes: bool)
     return notes
 
 
-def applied(model: Model, embedded: EmbeddedImages, routed: Routed | None = None) -> Predictions:
-    """Apply a saved model."""
-    columns = _columns(model, embedded, routed)
+def applied(
+    model: Model, embedded: EmbeddedImages, outputs: dict[str, torch.Tensor] | None = None
+) -> Predictions:
+    """Apply a saved model, unless its ``outputs`` are given."""
+    columns = _columns(model, outputs or model.predict(embedded.vectors))
     sizes = Counter(columns.get("class", ()))
     classes = [
         {"name": name, "labels": 0, "share": None, "recall": None, "images": sizes[name]}
@@ -168,14 +162,8 @@ def applied(model: Model, embedded: EmbeddedImages, routed: Routed | None = None
     )
 
 
-def _columns(model: Model, embedded: EmbeddedImages, routed: Routed | None = None) -> dict[str, list[Any]]:
+def _columns(model: Model, outputs: dict[str, torch.Tensor]) -> dict[str, list[Any]]:
     """Return the table as if no image had a label."""
-    outputs, deciders = model.predict(embedded.vectors), {}
-    if routed is not None:
-        outputs["class"] = routed.scores.argmax(1)
-        outputs["confidence"] = chance_of(lead(routed.scores), routed.gate.calibration, len(model.classes))
-        outputs["unfamiliar"][routed.by_cheap] = False  # the limits are for full vectors
-        deciders[DECIDED_BY] = np.where(routed.by_cheap, CHEAP, FULL).tolist()
     columns = {name: output.tolist() for name, output in outputs.items()}
     flags = [UNFAMILIAR if strange else None for strange in columns.pop("unfamiliar")]
     if model.classes:
@@ -187,4 +175,4 @@ def _columns(model: Model, embedded: EmbeddedImages, routed: Routed | None = Non
             for name, own in columns.items()
         }
     empty = ("label", "doubt", "instead") if model.classes else ("label",)
-    return {**columns, "flag": flags, **{name: [None] * len(flags) for name in empty}, **deciders}
+    return {**columns, "flag": flags, **{name: [None] * len(flags) for name in empty}}

@@ -28,9 +28,6 @@ from stopgrad.labels.record.record import Record
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.stored.run import Run
 
-LARGE = 2000
-"""Number of images from which cheap vectors are used."""
-
 
 @dataclass(frozen=True, eq=False)
 class ImageSource:
@@ -79,12 +76,6 @@ class ImageSource:
     def home(self) -> Inputs:
         """The inputs that name the run's own images and labels."""
         return replace(self.inputs, data={}, labels=None)
-
-    @property
-    def may_be_cheap(self) -> bool:
-        """Whether a cascade is allowed, the run has a cheap head, and the images are enough for it to pay."""
-        is_large = len(self.images.part) >= LARGE
-        return not self.inputs.exact and is_large and self.loaded.folder.cheap_head.is_file()
 
     def warnings(self, advice: str = "adapt again, with another --out") -> list[str]:
         """Return a warning if the run was adapted without some default networks."""
@@ -149,6 +140,8 @@ class EmbeddedImages:
     vectors: Tensor
     rows: Ints
     counts: Mapping[str, Any]
+    is_exact: bool = True
+    """Whether all vectors are those of the full encoder."""
 
     @cached_property
     def part(self) -> Part:

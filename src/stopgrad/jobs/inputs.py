@@ -48,7 +48,7 @@ class Inputs:
         labels: a table, or a label for each image; None for the usual ones.
         device: as the user has named it.
         module: the user's own network, if the run has trained one.
-        exact: whether all images must pass the full encoder, so that no cascade is used.
+        exact: whether all images must pass the full encoder.
         load: returns the run with its encoder, and reads its files only the first time.
     """
 

@@ -33,7 +33,7 @@ class SavedModel(NamedTuple):
     run: str
     gate: Gate | None = None
     exact: bool = True
-    """False if a large folder may get a cascade, even without a saved gate."""
+    """False if cheap vectors may decide in a large folder, even without a saved gate."""
     examples: Thumbnails | None = None
     version: int = CLASSIFIER.version
     """The format of its file."""

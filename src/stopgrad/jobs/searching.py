@@ -6,30 +6,23 @@ from html import escape
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any, TypeAlias
 
-import numpy as np
-import torch
 from numpy.typing import NDArray
 from torch import Tensor, nn
 
 from stopgrad._utils.progress import display
 from stopgrad._utils.results import TableResult
-from stopgrad.classifiers._shortlist import search_candidates
-from stopgrad.classifiers.labels import Ints
 from stopgrad.classifiers.neighbours import Index
 from stopgrad.data.decoding.reading import Reading
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.pictures import pixels_of
 from stopgrad.data.thumbnails import SMALL, small_jpegs, thumbnail
 from stopgrad.data.tiles.grid import parsed
-from stopgrad.embedding.cheap import CheapHead, with_cheap_encoder
-from stopgrad.embedding.on_demand import FolderVectors
+from stopgrad.embedding.single import vector_of
 from stopgrad.errors import UsageError, local_input
-from stopgrad.exports import Transform
-from stopgrad.jobs.cascade import embedded_for_candidates
 from stopgrad.jobs.channels import bands_like
 from stopgrad.jobs.images import EmbeddedImages, ImageSource
+from stopgrad.jobs.inference import inference_for
 from stopgrad.jobs.inputs import Data, Inputs, job
-from stopgrad.runs.loading import LoadedRun
 
 if TYPE_CHECKING:
     from PIL.Image import Image
@@ -107,37 +100,16 @@ def search(
     with display(not quiet):
         source = ImageSource.find(Inputs.open(run, data, device=device, model=model, exact=exact))
         pixels = _pixels(source, image)
-        query = vector_of(source.loaded, pixels)
-        embedded, vectors = embedded_for_candidates(source)
-        if vectors is None:
-            found = matches(embedded, Index(embedded.vectors), query, count)
-        else:
-            found = _among_candidates(embedded, vectors, pixels, query, count)
+        inference = inference_for(source)
+        embedded, nearest = inference.search(pixels, vector_of(source.loaded, pixels), count)
+        found = _named(embedded, nearest)
         jpegs = small_jpegs(embedded.part, [embedded.row_of[match["id"]] for match in found[:SHOWN]])
     columns = {key: [match[key] for match in found] for key in ("id", "similarity")}
-    about = {**embedded.described(), "query": name, "exact": vectors is None}
-    if vectors is not None:
-        about["notes"].append("cheap vectors chose the candidates and may miss some; --exact checks all")
+    about = {**embedded.described(), "query": name, "exact": embedded.is_exact}
+    about["notes"] += inference.notes
     result = Matches({**about, "matches": found}, columns)
     result._jpegs = (thumbnail(pixels, SMALL, "JPEG"), *jpegs)
     return result
-
-
-def _among_candidates(
-    embedded: EmbeddedImages, vectors: FolderVectors, pixels: Tensor, query: Tensor, count: int
-) -> list[dict[str, Any]]:
-    """Do `matches` for a collection of cheap vectors. ``query`` is the full vector of ``pixels``."""
-
-    def full(candidates: Ints) -> Tensor:
-        rows = embedded.rows[candidates]
-        readable = vectors.full.complete(rows, "Checking candidates")
-        found = torch.full((len(rows), len(query)), torch.nan)
-        found[np.isin(rows, readable)] = vectors.full.of(readable)
-        return found
-
-    assert vectors.cheap is not None
-    cheap_query = cheap_vector_of(embedded.source.loaded, vectors.cheap.head, pixels)
-    return _named(embedded, search_candidates(Index(embedded.vectors), cheap_query, query, count, full))
 
 
 def _pixels(source: ImageSource, image: Picture) -> Tensor:
@@ -164,20 +136,6 @@ def query_reading(source: ImageSource, file: str | IO[bytes] | None = None) -> R
     if file is not None and (bands := bands_like(file, source.images.part, source.settings)):
         return reading.but(bands=tuple(bands))
     return reading
-
-
-@torch.no_grad()
-def vector_of(loaded: LoadedRun, pixels: Tensor) -> Tensor:
-    """Return the vector (D,) of an image, uint8 (C, H, W)."""
-    encoder, facts = loaded.encoder, loaded.facts
-    transform = Transform(encoder.image_size, facts.mean, facts.std, encoder.settings.resize, loaded.reading)
-    vectors: Tensor = encoder(transform(pixels)[None].to(loaded.embedder.device))
-    return vectors[0].float().cpu()
-
-
-def cheap_vector_of(loaded: LoadedRun, head: CheapHead, pixels: Tensor) -> Tensor:
-    """Do `vector_of` with the run's cheap encoder."""
-    return vector_of(with_cheap_encoder(loaded, head), pixels)[: loaded.encoder.width]
 
 
 def matches(embedded: EmbeddedImages, index: Index, query: Tensor, count: int) -> list[dict[str, Any]]:

@@ -20,11 +20,12 @@ from stopgrad.data.decoding.decode import UnreadableImage, read_image
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.thumbnails import pixels_at, thumbnail
 from stopgrad.data.tiles._surroundings import surroundings
+from stopgrad.embedding.single import cheap_vector_of, vector_of
 from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying._own_tables import CLASSES
 from stopgrad.jobs.duplicates.duplicates import groups_of
 from stopgrad.jobs.labelling.labelling import Labelling
-from stopgrad.jobs.searching import cheap_vector_of, query_reading, vector_of
+from stopgrad.jobs.searching import query_reading
 from stopgrad.label_page.background import PAUSE, Background
 from stopgrad.label_page.device_lock import DEVICE
 from stopgrad.label_page.framed import framed

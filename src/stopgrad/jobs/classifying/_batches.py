@@ -10,7 +10,7 @@ from stopgrad.classifiers.batches import Examples, batch_figures
 from stopgrad.classifiers.labels import Labels, lots_of
 from stopgrad.embedding.on_demand import FolderVectors
 from stopgrad.jobs.counts import count_parts
-from stopgrad.jobs.fitting import DECIDED_BY, Predictions
+from stopgrad.jobs.fitting import Predictions
 from stopgrad.jobs.images import EmbeddedImages, ImageSource
 from stopgrad.labels.batches import no_batches
 from stopgrad.labels.record.folder import batches_of
@@ -18,7 +18,7 @@ from stopgrad.labels.record.known import KnownLabels
 from stopgrad.stored.run import Run
 
 IN_FULL = 300
-"""Number of random images of a cascade that are compared, beside the labelled ones."""
+"""Number of random images that get their full vector to be compared, beside the labelled ones."""
 
 
 def check_batches(source: ImageSource, asked: Mapping[str, Any], known: KnownLabels | None = None) -> None:
@@ -29,7 +29,7 @@ def check_batches(source: ImageSource, asked: Mapping[str, Any], known: KnownLab
 
 
 def _in_full(examples: Examples, embedded: EmbeddedImages, batches: list[str | None]) -> Examples:
-    """Give a sample its full vectors, since the cheap ones of a cascade show less of the batches."""
+    """Give a sample its full vectors, since cheap ones show less of the batches."""
     source, rows, wanted = embedded.source, embedded.rows, examples.labels.known
     by_lot = [at for at in np.argsort(lots_of(embedded.ids)) if batches[at] is not None]
     wanted[by_lot[:IN_FULL]] = True
@@ -54,7 +54,7 @@ def compare_batches(
         if source.settings.names_batches:
             notes.append("fewer than two batches were found, so none are compared")
         return
-    if DECIDED_BY in predictions.columns:
+    if not embedded.is_exact:
         examples = _in_full(examples, embedded, batches)
     if known is not None and known.learned.any():
         examples = examples.before(Run(source.loaded.folder.path).label_matrix)

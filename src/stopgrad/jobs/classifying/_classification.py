@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from stopgrad.data.tiles.store import map_columns_last
-from stopgrad.jobs.fitting import CHEAP, DECIDED_BY, DOUBTFUL, FIGURES, FULL, LABEL, UNFAMILIAR, Predictions
+from stopgrad.jobs.fitting import DOUBTFUL, FIGURES, UNFAMILIAR, Predictions
 from stopgrad.jobs.images import EmbeddedImages
 from stopgrad.jobs.model_metadata import ModelMetadata
 from stopgrad.labels.record.known import KnownLabels
@@ -16,7 +16,7 @@ from stopgrad.stored.run import Run
 
 @dataclass
 class Classification:
-    """The answers for a collection, and the ``file`` of their model. A new model has ``known`` labels."""
+    """The predictions for some images, and the ``file`` of their model. A new model has ``known`` labels."""
 
     embedded: EmbeddedImages
     predictions: Predictions
@@ -59,7 +59,6 @@ class Classification:
             "confusions": [],
             "counts": {},
             **predictions.figures,
-            DECIDED_BY: _deciders(self.table),
             "unfamiliar": flags[UNFAMILIAR],
             "doubtful": flags[DOUBTFUL],
             "notes": list(dict.fromkeys([*about["notes"], *self.notes, *self._about_finetuning()])),
@@ -70,8 +69,8 @@ class Classification:
         return Run(self.embedded.source.loaded.folder.path)
 
     def _exported(self, file: Path) -> dict[str, Any]:
-        """Say which encoder an ONNX file holds, and the accuracy of that model, which has no cascade."""
-        figures = self.predictions.without_gate or self.predictions.figures
+        """Say which encoder an ONNX file holds, and the accuracy of that model."""
+        figures = self.predictions.exact_figures or self.predictions.figures
         return {
             "encoder": "fine-tuned" if self._run.is_finetuned else "full",
             "megabytes": file.stat().st_size / 1e6,
@@ -84,9 +83,3 @@ class Classification:
         if self._run.is_finetuned and not self._run.folder.small_run.is_dir():  # a teacher may be fine-tuned
             return ["this fine-tuned network does not match its teacher, which the run around it holds"]
         return ["the fine-tuned network did not match its teacher, so these classes are the teacher's"]
-
-
-def _deciders(table: dict[str, list[Any]]) -> dict[str, int] | None:
-    if DECIDED_BY not in table:
-        return None
-    return {decider: table[DECIDED_BY].count(decider) for decider in (CHEAP, FULL, LABEL)}

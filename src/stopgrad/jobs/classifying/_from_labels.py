@@ -7,7 +7,6 @@ from stopgrad._utils.shell import quote
 from stopgrad.data.settings import NONE
 from stopgrad.errors import UsageError
 from stopgrad.jobs import earlier
-from stopgrad.jobs.cascade import UNSURE, Cascading, may_cascade
 from stopgrad.jobs.classifying._batches import check_batches
 from stopgrad.jobs.classifying._classification import Classification
 from stopgrad.jobs.classifying._from_saved import from_saved
@@ -15,13 +14,12 @@ from stopgrad.jobs.classifying._outputs import OutputFiles
 from stopgrad.jobs.classifying._own_tables import labels_name
 from stopgrad.jobs.classifying._shift import report_unchecked
 from stopgrad.jobs.classifying._side_by_side import examples_of
-from stopgrad.jobs.fitting import Predictions, fitted
-from stopgrad.jobs.images import EmbeddedImages, ImageSource
+from stopgrad.jobs.images import ImageSource
+from stopgrad.jobs.inference import inference_for
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.model_files import FILE, SavedModel, save_model
 from stopgrad.jobs.model_metadata import ModelMetadata
 from stopgrad.labels.objects.arrays import is_in_memory
-from stopgrad.labels.record.known import KnownLabels
 
 
 def from_labels(inputs: Inputs, outputs: OutputFiles, classifier: str | Path | None) -> Classification:
@@ -42,9 +40,11 @@ def from_labels(inputs: Inputs, outputs: OutputFiles, classifier: str | Path | N
     check_batches(source, data, known)
     metadata = ModelMetadata.of(source, known)
     outputs.check_maps(source)
-    embedded, predictions = _fitted(source, known, notes)
+    inference = inference_for(source)
+    embedded, predictions = inference.fit(known)
+    notes += inference.notes
     if added_to is not None:
-        report_unchecked(added_to, embedded, predictions)
+        report_unchecked(added_to, inference, embedded, predictions)
     if classifier is not None or earlier.began_with_one(source, record):  # the run's classifier stays
         file = file.with_stem(file.stem + source.suffix)
     elif labels is None and not source.own and file.exists():  # its subfolders may be plates or days
@@ -55,15 +55,6 @@ def from_labels(inputs: Inputs, outputs: OutputFiles, classifier: str | Path | N
     return Classification(
         embedded, predictions, metadata, file, notes, known.take(embedded.rows), labels_name(record)
     )
-
-
-def _fitted(source: ImageSource, known: KnownLabels, notes: list[str]) -> tuple[EmbeddedImages, Predictions]:
-    if may_cascade(source, known):
-        if (cascaded := Cascading(source).fitted(known)) is not None:
-            return cascaded
-        notes.append(UNSURE)
-    embedded = source.embedded()
-    return embedded, fitted(embedded, known.take(embedded.rows))
 
 
 def _no_labels(source: ImageSource, notes: list[str]) -> UsageError:

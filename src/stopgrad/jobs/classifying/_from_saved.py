@@ -3,13 +3,12 @@
 from pathlib import Path
 
 from stopgrad.classifiers.trust import is_untested, untested_note
-from stopgrad.jobs.cascade import UNSURE, Cascading
 from stopgrad.jobs.classifying._batches import check_batches
 from stopgrad.jobs.classifying._classification import Classification
 from stopgrad.jobs.classifying._outputs import OutputFiles
-from stopgrad.jobs.classifying._shift import NewImages, ShiftComparison, compare, next_commands, report_shift
-from stopgrad.jobs.fitting import Predictions, applied
-from stopgrad.jobs.images import EmbeddedImages, ImageSource
+from stopgrad.jobs.classifying._shift import compare, next_commands, report_shift
+from stopgrad.jobs.images import ImageSource
+from stopgrad.jobs.inference import inference_for
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.model_files import FILE, SavedModel
 
@@ -34,10 +33,10 @@ def from_saved(
     if is_untested(saved.model):
         notes.append(untested_note(saved.model))
     outputs.check_maps(source)
-    wants_gate = not saved.exact and bool(saved.model.classes) and source.may_be_cheap
-    images = NewImages(source, in_cascade=not inputs.exact and (saved.gate is not None or wants_gate))
-    found = compare(saved, file, images, align)
-    embedded, predictions = _applied(found, images, notes)
+    inference = inference_for(source, saved)
+    found = compare(saved, file, inference, align)
+    embedded, predictions = inference.apply(found.saved, found.shift.shifted)
+    notes += inference.notes
     before = dict(predictions.columns)
     report_shift(found, embedded, predictions, next_commands(found, source, data, outputs.out))
     return Classification(
@@ -48,15 +47,3 @@ def from_saved(
         notes,
         is_lowered=predictions.columns != before,
     )
-
-
-def _applied(
-    found: ShiftComparison, images: NewImages, notes: list[str]
-) -> tuple[EmbeddedImages, Predictions]:
-    model = found.saved.model
-    gate = None if found.shift.shifted else found.saved.gate  # its limits hold only for the old images
-    if images.in_cascade and (gate is not None or images.source.may_be_cheap):
-        if (cascaded := Cascading(images.source).applied(model, gate)) is not None:
-            return cascaded
-        notes.append(UNSURE)
-    return images.embedded, applied(model, images.embedded)

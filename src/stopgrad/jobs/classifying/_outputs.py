@@ -13,7 +13,6 @@ from stopgrad.jobs.classifying._own_tables import CLASSES, OwnTables
 from stopgrad.jobs.classifying.class_maps import draw_scenes
 from stopgrad.jobs.classifying.map_folder import LAYERS, TABLES, MapFolder
 from stopgrad.jobs.counts import count_columns
-from stopgrad.jobs.fitting import DECIDED_BY
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.tables import check_result, write_result
 
@@ -85,7 +84,7 @@ class OutputFiles:
             result.notes += export_onnx(result.predictions.model, result.embedded, Path(self.onnx))
         if result.is_lowered:
             result.notes.append("the ONNX file sees no shift, so it is more confident than the table")
-        if DECIDED_BY in result.table:
+        if not result.embedded.is_exact:
             result.notes.append("the ONNX file always uses the full encoder, so a few classes may differ")
         return str(self.onnx)
 

@@ -4,11 +4,9 @@ import hashlib
 import json
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
-from functools import cached_property
 from pathlib import Path
 from typing import Any, TypedDict
 
-import numpy as np
 import torch
 from safetensors.torch import save
 from torch import Tensor
@@ -17,20 +15,19 @@ from stopgrad._utils.files import write_text
 from stopgrad._utils.progress import phase
 from stopgrad._utils.shell import quote
 from stopgrad.classifiers.alignment import AFFECTED, ASSUMES, TWICE, aligned, fewest_images, obstacle
-from stopgrad.classifiers.labels import Ints, lots_of
 from stopgrad.classifiers.model import BATCH, Model
 from stopgrad.classifiers.shift import FEWEST, LIMIT, Shift, lowered, measure_shift, unfamiliar_share
 from stopgrad.classifiers.space import Space
 from stopgrad.data.finding.data_names import folder_of
-from stopgrad.embedding.on_demand import FolderVectors, FullVectors
 from stopgrad.jobs.classifying._own_tables import CLASSES, OwnTables
 from stopgrad.jobs.classifying._side_by_side import examples_of, examples_of_run, side_by_side
 from stopgrad.jobs.fitting import UNFAMILIAR, Predictions
 from stopgrad.jobs.images import EmbeddedImages, ImageSource
+from stopgrad.jobs.inference import Inference
 from stopgrad.jobs.model_files import FILE, SavedModel, save_model
 
 COMPARED, ALIGNED = 100, 600
-"""In a cascade: the numbers of random images that pass the full encoder to be compared, and to be aligned."""
+"""Least numbers of random images that are compared, and that are aligned."""
 PREFIX = "aligned"
 """The beginning of the names of aligned classifiers."""
 
@@ -45,35 +42,6 @@ class ShiftFigures(TypedDict):
     says: list[str]
     picture: str | None
     next: list[str]
-
-
-@dataclass
-class NewImages:
-    """The images to which a saved classifier is applied."""
-
-    source: ImageSource
-    in_cascade: bool
-
-    @cached_property
-    def embedded(self) -> EmbeddedImages:
-        """All of them, with full vectors."""
-        return self.source.embedded()
-
-    @cached_property
-    def _full(self) -> FullVectors:
-        return FolderVectors(self.source.loaded, self.source.images.part).full
-
-    def sample(self, count: int) -> tuple[Ints, Tensor]:
-        """Return rows and their full vectors: all, or in a cascade ``count`` random ones.
-
-        Cheap vectors would hide a shift, since their head maps any image to a mixture of those it knows.
-        """
-        if self.in_cascade:
-            drawn = np.argsort(lots_of(self.source.images.part.ids), kind="stable")[:count]
-            rows = self._full.complete(drawn, "Embedding a sample in full")
-            if len(rows):
-                return rows, self._full.of(rows)
-        return self.embedded.rows, self.embedded.vectors
 
 
 @dataclass(frozen=True)
@@ -104,7 +72,7 @@ class ShiftComparison:
         return self.saved.version == 1
 
 
-def compare(saved: SavedModel, file: Path, images: NewImages, align: bool) -> ShiftComparison:
+def compare(saved: SavedModel, file: Path, images: Inference, align: bool) -> ShiftComparison:
     """Measure the shift. With ``align``, save an aligned classifier, or find one for a few images."""
     model = saved.model
     vectors = images.sample(max(COMPARED, fewest_images(model) * 11 // 10))[1]  # some may be damaged
@@ -135,7 +103,7 @@ def _digest(model: Model) -> str:
     return hashlib.sha256(json.dumps(model.classes).encode() + save(model.state_dict())).hexdigest()
 
 
-def _save_aligned(saved: SavedModel, origin: str, images: NewImages, shift: Shift) -> Path:
+def _save_aligned(saved: SavedModel, origin: str, images: Inference, shift: Shift) -> Path:
     source = images.source
     rows, vectors = images.sample(max(ALIGNED, shift.images))
     with phase("Aligning", kept=False):
@@ -204,13 +172,15 @@ def report_shift(
     predictions.figures.update(shifted=shift.shifted, shift=figures, aligned=found.is_aligned)
 
 
-def report_unchecked(earlier: Path, embedded: EmbeddedImages, predictions: Predictions) -> None:
+def report_unchecked(
+    earlier: Path, images: Inference, embedded: EmbeddedImages, predictions: Predictions
+) -> None:
     """Begin the verdict with a warning, if labels add to an ``earlier`` classifier and give no accuracy."""
     figures, vectors = predictions.figures, embedded.vectors
     if figures["accuracy"] or None not in predictions.columns["label"]:
         return
-    if predictions.gate is not None:
-        vectors = NewImages(embedded.source, in_cascade=True).sample(COMPARED)[1]
+    if not embedded.is_exact:
+        vectors = images.sample(COMPARED)[1]
     warning = "The classes and their counts are unchecked here"
     if measure_shift(SavedModel.read(earlier).model, vectors).shifted:
         warning = f"These images differ from those of the earlier labels. {warning}, and may be far off"

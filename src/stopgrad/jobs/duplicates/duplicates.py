@@ -11,9 +11,9 @@ from stopgrad._utils.progress import display
 from stopgrad._utils.results import TableResult
 from stopgrad.classifiers.duplicates import find_groups
 from stopgrad.data.splits.partition import SPLIT_NAMES, UNUSED
-from stopgrad.jobs.cascade import embedded_for_candidates
 from stopgrad.jobs.duplicates._contents import picture, summaries
 from stopgrad.jobs.images import EmbeddedImages, ImageSource
+from stopgrad.jobs.inference import inference_for
 from stopgrad.jobs.inputs import Data, Inputs, job
 from stopgrad.jobs.tables import check_table, write_result
 
@@ -49,9 +49,8 @@ def duplicates(
     if out is not None:
         check_table(out)
     with display(not quiet):
-        embedded, _ = embedded_for_candidates(
-            ImageSource.find(Inputs.open(run, data, device=device, model=model))
-        )
+        source = ImageSource.find(Inputs.open(run, data, device=device, model=model))
+        embedded = inference_for(source).for_candidates()
         groups, lost = _compare(embedded, embedded.source.settings.workers)
     rows = [
         (name, number, split, group["across_splits"], group["exact"], score)

@@ -18,10 +18,9 @@ from stopgrad.classifiers.classifier import Fit, fit_classes
 from stopgrad.classifiers.labels import Ints, Mask
 from stopgrad.classifiers.model import lead
 from stopgrad.embedding.cache import VectorCache
-from stopgrad.embedding.cheap import CheapHead
+from stopgrad.embedding.cheap import CheapHead, held_out_vectors
 from stopgrad.embedding.on_demand import CheapVectors, FullVectors
 from stopgrad.errors import UsageError
-from stopgrad.jobs.cascade import held_out_vectors
 from stopgrad.jobs.finetuning.folders import TrainingFolders
 from stopgrad.jobs.fitting import stretched_of
 from stopgrad.jobs.images import EmbeddedImages

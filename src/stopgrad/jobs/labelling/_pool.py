@@ -20,12 +20,13 @@ from stopgrad.classifiers.ridge import in_turns
 from stopgrad.classifiers.space import Space
 from stopgrad.embedding import pipeline
 from stopgrad.embedding.cache import VectorCache
+from stopgrad.embedding.cheap import held_out_vectors
 from stopgrad.embedding.images import ImageSet
 from stopgrad.embedding.on_demand import CheapVectors, FolderVectors
 from stopgrad.embedding.vector_store import RECORD
 from stopgrad.errors import UsageError
-from stopgrad.jobs.cascade import held_out_vectors, paired_rows
 from stopgrad.jobs.images import ImageSource
+from stopgrad.jobs.inference.cascade import paired_rows, suits
 from stopgrad.labels.record.known import KnownLabels
 
 FIRST = 150
@@ -155,7 +156,7 @@ class Supply:
     def of(cls, source: ImageSource) -> "Supply":
         """Return the supply of the vectors that `classify` will need too."""
         vectors = FolderVectors(source.loaded, source.images.part)
-        return cls(vectors.full, vectors.cheap if source.may_be_cheap else None)
+        return cls(vectors.full, vectors.cheap if suits(source) else None)
 
     @property
     def ready(self) -> Mask:

@@ -11,7 +11,6 @@ import torch
 from numpy.typing import NDArray
 
 from stopgrad.classifiers._joined_groups import joined_like
-from stopgrad.classifiers.cascade import Cascade, Pairs, fit_cascade
 from stopgrad.classifiers.classifier import Fit, fit_classes
 from stopgrad.classifiers.held_out import solve_classes, space_for
 from stopgrad.classifiers.labels import Ints
@@ -19,7 +18,6 @@ from stopgrad.classifiers.model import lead
 from stopgrad.classifiers.ridge import in_turns
 from stopgrad.classifiers.space import Space
 from stopgrad.classifiers.trust import ByGroups
-from stopgrad.jobs.cascade import paired_rows
 from stopgrad.jobs.labelling._pool import Pool
 from stopgrad.labels.record.known import KnownLabels
 
@@ -40,56 +38,26 @@ def can_fit(rows: Ints, known: KnownLabels) -> bool:
     return len(set(known.labels.index[rows]) - {-1}) >= (2 if known.labels.earlier is None else 1)
 
 
-def scored_exactly(pool: Pool, known: KnownLabels) -> Scored:
-    """Score each label from the others."""
-    inside = known.take(pool.rows)
-    scored = _scored(fit_classes(pool.space, inside.labels, ~inside.learned, inside.groups), pool.rows, known)
-    if pool.exact.sum() < len(known.lots):  # predictions from other vectors would bias the shares
-        return scored
-    return scored._replace(predicted=predictions(pool, known)[0])
-
-
-class CascadeRounds:
-    """The two rounds of a cascade, with the images that have both vectors so far.
+class Preview:
+    """The figures of a ``pool`` with the labels that are ``known``.
 
     Attributes:
-        uncertain: the rows of the folder that the second round wants.
+        uncertain: the rows of the folder whose full vectors they still depend on.
     """
 
     def __init__(self, pool: Pool, known: KnownLabels) -> None:
-        assert pool.cheap is not None
-        self.pool, self.known, self._cheap = pool, known, pool.cheap
-        self._paired = self._with_both(paired_rows(known.take(pool.rows), pool.cheap.of_head))
-        # a label has to wait for both of its vectors
-        places = np.union1d(self._paired, np.flatnonzero(~known.labels.known[pool.rows]))
-        self._places, self._inside = places, known.take(pool.rows[places])
-        self._first = self._fitted(self._paired) if can_fit(pool.rows[self._paired], known) else None
-        self._added = places[:0]
-        if self._first is not None and pool.is_complete:
-            cheap, novelty = pool.cheap.held_out[places], pool.cheap.novelty[places]
-            self._added = places[self._first.uncertain(cheap, novelty, self._inside.lots)]
-        self.uncertain = pool.rows[self._added]
+        self.pool, self.known, self.uncertain = pool, known, pool.rows[:0]
 
     @cached_property
     def scored(self) -> Scored:
-        """Each label, scored as the cascade would deliver it."""
+        """Each label, scored from the others."""
         pool, known = self.pool, self.known
-        if (cascade := self._first) is not None:
-            if len(added := self._with_both(self._added)):
-                cascade = self._fitted(np.union1d(self._paired, added), cascade) or cascade
-            return _scored(cascade.fit, pool.rows[self._places], known)
-        if not can_fit(rows := pool.rows[self._paired], known):
-            return Scored()
-        inside, space = known.take(rows), Space(pool.vectors[self._paired])  # no cheap vector will be used
-        return _scored(fit_classes(space, inside.labels, ~inside.learned, inside.groups), rows, known)
-
-    def _with_both(self, places: Ints) -> Ints:
-        return places[(self.pool.exact & self._cheap.known)[places]]
-
-    def _fitted(self, places: Ints, first: Cascade | None = None) -> Cascade | None:
-        cheap, inside, rows = self._cheap, self._inside, np.searchsorted(self._places, places)
-        pairs = Pairs(rows, self.pool.vectors[places], cheap.held_out[places], cheap.novelty[places])
-        return fit_cascade(pairs, inside.labels, ~inside.learned, inside.groups, first=first)
+        inside = known.take(pool.rows)
+        fit = fit_classes(pool.space, inside.labels, ~inside.learned, inside.groups)
+        scored = scored_by(fit, pool.rows, known)
+        if pool.exact.sum() < len(known.lots):  # predictions from other vectors would bias the shares
+            return scored
+        return scored._replace(predicted=predictions(pool, known)[0])
 
 
 def predictions(pool: Pool, known: KnownLabels) -> tuple[Ints, NDArray[np.float32]]:
@@ -121,7 +89,7 @@ def doubts(
     return _column(fit.doubt, rows, known), _classes(np.where(fit.doubtful, fit.instead, -1), rows, known)
 
 
-def _scored(fit: Fit, rows: Ints, known: KnownLabels) -> Scored:
+def scored_by(fit: Fit, rows: Ints, known: KnownLabels) -> Scored:
     left_out = _classes(fit.left_out, rows, known)
     if fit.by_groups is None:
         return Scored(left_out)

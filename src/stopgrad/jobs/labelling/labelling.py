@@ -22,11 +22,11 @@ from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.sources import listed_once
 from stopgrad.errors import UsageError
 from stopgrad.jobs import earlier
-from stopgrad.jobs.cascade import may_cascade
 from stopgrad.jobs.classifying._own_tables import OwnTables, labels_name
 from stopgrad.jobs.images import EmbeddedImages, ImageSource
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling import _preview as preview
+from stopgrad.jobs.labelling._cascade import preview_of
 from stopgrad.jobs.labelling._first_look import MOST, FirstLook
 from stopgrad.jobs.labelling._improvement import Improvement, finetuned
 from stopgrad.jobs.labelling._new_run import NewRun
@@ -65,7 +65,7 @@ class Labelling:
             self.supply = Supply(first, most=MOST)
         self.supply.fill(FIRST)
         self.pool = self.supply.pool()
-        self._rounds: preview.CascadeRounds | None = None
+        self._preview: preview.Preview | None = None
 
     @classmethod
     def open(cls, inputs: Inputs, classifier: str | Path | None = None) -> "Labelling":
@@ -258,28 +258,24 @@ class Labelling:
         return table, {**given_settings, "name": self.source.settings.name, "dir": self.source.settings.dir}
 
     def next_task(self, known: KnownLabels) -> Task | None:
-        """Do `Supply.next_task`. Last come the images that the accuracy of a cascade depends on."""
+        """Return what to compute first. Last come the full vectors that the accuracy depends on."""
         task, pool = self.supply.next_task(known), self.pool
-        if task is None and self._can_score(known, pool) and may_cascade(self.source, known):
-            return self.supply.in_full(self._rounds_for(known, pool).uncertain)
+        if task is None and self._can_score(known, pool):
+            return self.supply.in_full(self._preview_for(known, pool).uncertain)
         return task
 
     def _scored(self, known: KnownLabels, pool: Pool) -> preview.Scored:
-        if not self._can_score(known, pool):
-            return preview.Scored()
-        if may_cascade(self.source, known):
-            return self._rounds_for(known, pool).scored
-        return preview.scored_exactly(pool, known)
+        return self._preview_for(known, pool).scored if self._can_score(known, pool) else preview.Scored()
 
     def _can_score(self, known: KnownLabels, pool: Pool) -> bool:
         has_sample = RandomSample.of(known.labels, known.lots, known.later).size >= trust.FEWEST
         return isinstance(self.encoder, ImageSource) and has_sample and preview.can_fit(pool.rows, known)
 
-    def _rounds_for(self, known: KnownLabels, pool: Pool) -> preview.CascadeRounds:
-        rounds = self._rounds  # another thread may replace it
-        if rounds is None or rounds.known is not known or rounds.pool is not pool:
-            rounds = self._rounds = preview.CascadeRounds(pool, known)
-        return rounds
+    def _preview_for(self, known: KnownLabels, pool: Pool) -> preview.Preview:
+        last = self._preview  # another thread may replace it
+        if last is None or last.known is not known or last.pool is not pool:
+            last = self._preview = preview_of(pool, known)
+        return last
 
 
 def _next_run(run: Path, kind: str) -> Path:
