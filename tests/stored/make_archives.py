@@ -91,6 +91,11 @@ COMMITS = {
         "fast": {"data": FOLDER, **TWICE, "choose_by": "rule", "fast": True},
     },
     "a1d1d2ac": {"shrunk": RUNS["shrunk"], "adapted": {"data": FOLDER, **TWICE, "choose_by": "rule"}},
+    "1e8283c5": {
+        "folder": RUNS["folder"],
+        "shrunk": RUNS["shrunk"],
+        "adapted": {"data": FOLDER, **TWICE, "choose_by": "rule"},
+    },
 }
 
 
@@ -172,6 +177,7 @@ def stop_embedding(name):
     """Stop `embed` into ``NAME-results/stopped.npz`` after it has saved its first 8 vectors."""
     from stopgrad.embedding import compute
 
+    shutil.rmtree(Path(name, "known-vectors"), ignore_errors=True)  # since release 0.5
     is_early = not find_spec("stopgrad.embedding.vector_store")
     store = resolve_name("stopgrad.embedding." + ("saved:Saved" if is_early else "vector_store:VectorStore"))
     add = store.add
@@ -196,8 +202,7 @@ def write_run(name, settings):
     (results / "arguments.json").write_text(json.dumps(settings), encoding="utf-8")
 
 
-def pack(archive, may_name_folder=False):
-    places = [Path(sg.__file__).parent, *([] if may_name_folder else [Path.cwd()])]
+def pack(archive):
     for logs in list(Path().glob("*/tensorboard")):
         shutil.rmtree(logs)
     Path("digits/evaluation.npz").unlink(missing_ok=True)
@@ -205,7 +210,7 @@ def pack(archive, may_name_folder=False):
         for file in sorted(Path().rglob("*")):
             if file.is_file() and file.name != "report.html":
                 content = file.read_bytes()
-                assert not any(bytes(place) in content for place in places), file
+                assert bytes(Path(sg.__file__).parent) not in content, file
                 entry = tarfile.TarInfo(file.as_posix())  # without owner and date
                 entry.size = len(content)
                 with file.open("rb") as opened:

@@ -3,14 +3,18 @@
     git worktree add ../old COMMIT
     PYTHONPATH=../old/src python tests/stored/make_finetuned.py COMMIT
 
-``tuned`` is a finished run with its classifier, ``classes.csv`` and ``vectors.npz``. ``stopped`` is the same
-run after its first epoch.
+``tuned`` has delivered its network, and ``stopped`` is the same run after its first epoch. ``kept`` has kept
+its teacher, and ``undelivered`` is the same run just before the teacher was put first. ``direct`` began with
+the folder, and keeps its teacher too. Their labels are a table with groups, the table of the page, and a
+mapping. ``NAME.csv`` has the classes of a finished run, ``NAME.json`` its figures, ``NAME.npz`` its vectors.
 """
 
 import contextlib
+import json
 import runpy
 import shutil
 import sys
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from types import SimpleNamespace
@@ -21,12 +25,15 @@ import torch
 from PIL import Image
 
 import stopgrad as sg
+from stopgrad.jobs.inputs import Inputs
+from stopgrad.jobs.labelling.labelling import Labelling
+from stopgrad.stored.answers import Entry
 from stopgrad.training.finetuning.comparison import Comparison
 from stopgrad.training.trainer import Trainer
 
 archives = SimpleNamespace(**runpy.run_path(str(Path(__file__).with_name("make_archives.py"))))
 NETWORK = {"model": "timm/test_resnet(channels=[8,8,8,8],stem_width=8)", "stages": 2, "view_size": 16}
-TEACHER = {"sources": [{"weights": "patches", "size": 8}], "width": 8, "views": 1, "ignore": "none"}
+TEACHER = {"sources": [{"weights": "vit", "size": 16}], "width": 8, "views": 1, "ignore": "none"}
 
 
 def paint():
@@ -35,25 +42,46 @@ def paint():
     for number in range(72):
         grey = np.random.default_rng(number).integers(0, 40, (4, 4, 1)).repeat(4, 0).repeat(4, 1)
         Image.fromarray((grey + 110 * np.eye(3)[number % 3]).astype(np.uint8)).save(f"data/{number:03}.png")
-    lines = (f"{number:03}.png,{'abc'[number % 3]}\n" for number in range(45))
-    Path("labels.csv").write_text("".join(["file,label\n", *lines]), encoding="utf-8")
+    lines = (f"{number:03}.png,{'abc'[number % 3]},p{number // 3}\n" for number in range(45))
+    Path("labels.csv").write_text("".join(["file,label,group\n", *lines]), encoding="utf-8")
+
+
+def tune(out, matches, run, labels):
+    with patch.object(Comparison, "matches", matches):
+        sg.finetune(run, labels, out, epochs=2, **NETWORK)
+    Path(f"{out}.json").write_text(json.dumps(dict(sg.classify(out, f"{out}.csv"))), encoding="utf-8")
+    sg.embed(out, f"{out}.npz", "data")
 
 
 def write():
+    from stopgrad.jobs.finetuning import finetune as job
+
     paint()
+    archives.write_vit("vit")
     sg.adapt("data", "run", **TEACHER)
-    save = Trainer.save
+    save, deliver = Trainer.save, job.deliver
 
     def save_and_copy(trainer):
         save(trainer)
         if trainer.epoch == 1:
             shutil.copytree("tuned", "stopped")
 
-    with patch.object(Trainer, "save", save_and_copy), patch.object(Comparison, "matches", True):
-        sg.finetune("run", "labels.csv", "tuned", epochs=2, **NETWORK)
-    sg.classify("tuned", "classes.csv")
-    sg.embed("tuned", "vectors.npz", "data")
-    for picture in Path().glob("*/views.png"):
+    def copy_and_deliver(*arguments):
+        shutil.copytree("kept", "undelivered")
+        return deliver(*arguments)
+
+    with patch.object(Trainer, "save", save_and_copy):
+        tune("tuned", True, "run", "labels.csv")
+    labels = {f"{number:03}.png": "abc"[number % 3] for number in range(45)}
+    page = Labelling.open(Inputs.open("run", None, "page-labels.csv", "cpu"))
+    page.record.save({row: Entry(labels[page.record.ids[row]], "chosen") for row in range(45)}, {})
+    with patch.object(job, "deliver", copy_and_deliver):
+        tune("kept", False, "run", None)
+    with patch.object(job, "adapt", partial(job.adapt, **TEACHER)):
+        tune("direct", False, "data", labels)
+    for logs in list(Path().glob("*/*/tensorboard")):
+        shutil.rmtree(logs)
+    for picture in Path().rglob("views.png"):
         picture.unlink()
 
 
@@ -62,4 +90,4 @@ if __name__ == "__main__":
     torch.set_num_threads(1)
     with TemporaryDirectory() as scratch, contextlib.chdir(scratch):
         write()
-        archives.pack(archive, may_name_folder=True)
+        archives.pack(archive)

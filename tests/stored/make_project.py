@@ -1,7 +1,7 @@
 """Let a release go from a folder to classes, and pack all that it wrote for ``test_earlier_project.py``.
 
-    git worktree add ../old a1d1d2ac
-    PYTHONPATH=../old/src python tests/stored/make_project.py a1d1d2ac
+    git worktree add ../old COMMIT
+    PYTHONPATH=../old/src python tests/stored/make_project.py COMMIT
 
 The class of an image is its number modulo 3. ``data`` has the images of the run, ``shifted`` others behind a
 grid, and ``scenes`` one picture to cut into tiles. For each classifier ``NAME.safetensors``, ``NAME.csv`` is
@@ -24,18 +24,17 @@ import numpy as np
 import timm
 import torch
 from PIL import Image
-from stopgrad.answers.labels import Entry
-from stopgrad.collection.labelling import Labelling
 
 import stopgrad as sg
+from stopgrad.jobs.inputs import Inputs
+from stopgrad.jobs.labelling.labelling import Labelling
+from stopgrad.stored.answers import Entry
 
 archives = SimpleNamespace(**runpy.run_path(str(Path(__file__).with_name("make_archives.py"))))
 KINDS = ("red", "=grün", "0.5")
 COUNT = 135
 NETWORK = {"weights": "network.pt", "model": "timm/test_resnet", "size": 32}
 SMALL = {"sources": [NETWORK], "images": 48, "views": 1, "width": 16, "ignore": "none", "device": "cpu"}
-CASCADE = {"LARGE": 100, "PAIRS": 60, "FRESH": 10, "LIKELIEST": 6}
-"""With these limits, ``data`` is large enough for a cascade."""
 
 
 def pixels(number, contrast=0):
@@ -76,7 +75,7 @@ def write_labels():
 
 
 def in_the_page(data, table, rows, classifier=None):
-    page = Labelling.open("run", data, table, "cpu", classifier)
+    page = Labelling.open(Inputs.open("run", data, table, "cpu"), classifier)
     page.record.save({row: Entry(kind(page.record.ids[row]), "chosen") for row in rows}, {})
 
 
@@ -88,7 +87,8 @@ def keep(name, result):
 
 
 def write_classifiers():
-    with patch.multiple("stopgrad.collection.cascade", **CASCADE):
+    few_pairs = patch.multiple("stopgrad.jobs.cascade", PAIRS=60, FRESH=10, LIKELIEST=6)
+    with patch("stopgrad.jobs.images.LARGE", 100), few_pairs:  # so ``data`` is large enough for a cascade
         result = sg.classify("run", "cascade.csv", labels="page-labels.csv")
         assert result["decided_by"]["cheap"]
         keep("cascade", result)
@@ -154,4 +154,4 @@ if __name__ == "__main__":
     torch.set_num_threads(1)
     with TemporaryDirectory() as scratch, contextlib.chdir(scratch):
         write()
-        archives.pack(archive, may_name_folder=True)
+        archives.pack(archive)

@@ -1,5 +1,6 @@
 """A stored fine-tuning gives what it gave, and a stopped one goes on; see ``make_finetuned.py``."""
 
+import json
 import shutil
 from pathlib import Path
 
@@ -13,26 +14,45 @@ from stopgrad.training.finetuning.comparison import Comparison
 
 
 @pytest.fixture(autouse=True)
-def project(written_by):
-    written_by("0.5.0-finetuned", "")
+def project(written_by, monkeypatch):
+    written_by("1e8283c5-finetuned", "")
+    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
 
 
-def assert_same_vectors(run, tolerance):
+def assert_same_vectors(run, whole, tolerance):
     sg.embed(run, "now.npz", "data", quiet=True)
-    with np.load("now.npz") as now, np.load("vectors.npz") as then:
+    with np.load("now.npz") as now, np.load(f"{whole}.npz") as then:
         np.testing.assert_allclose(now["vectors"], then["vectors"], atol=tolerance)
 
 
-def test_a_finished_run_gives_its_vectors_and_classes():
-    shutil.rmtree(RunFolder(Path("tuned")).known_vectors)
-    assert_same_vectors("tuned", 1e-3)
-    result = sg.classify("tuned", quiet=True)
-    assert result.table["class"].tolist() == pd.read_csv("classes.csv")["class"].tolist()
-    assert result["cross_validated"]["images"] == 20  # the other labels were learned
+def assert_same_classes(run, whole):
+    result, then = sg.classify(run, quiet=True), pd.read_csv(f"{whole}.csv").fillna("")
+    for column in {"id", "label", "group", "class"} & set(then):
+        assert result.table[column].fillna("").tolist() == then[column].tolist(), column
+    return result
+
+
+@pytest.mark.parametrize("run", ["tuned", "kept", "direct"])
+def test_a_finished_run_gives_its_vectors_and_classes(run):
+    shutil.rmtree(RunFolder(Path(run)).known_vectors)
+    assert_same_vectors(run, run, 1e-3)
+    result, then = assert_same_classes(run, run), json.loads(Path(f"{run}.json").read_bytes())
+    assert result["labels"] == then["labels"] == 45
+    if run == "tuned":  # the other labels were learned
+        assert result["cross_validated"]["images"] == then["cross_validated"]["images"] < 45
+
+
+def test_the_network_that_lost_to_its_teacher_is_a_run():
+    assert sg.classify("kept/small-network", quiet=True)["labels"] == 45
 
 
 def test_a_stopped_run_ends_as_it_would_have(monkeypatch):
     monkeypatch.setattr(Comparison, "matches", True)
-    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
     sg.finetune("run", None, "stopped", resume=True, quiet=True)
-    assert_same_vectors("stopped", 2e-2)
+    assert_same_vectors("stopped", "tuned", 2e-2)
+
+
+def test_a_run_that_stopped_before_it_took_its_teacher_is_finished():
+    sg.finetune("run", None, "undelivered", resume=True, quiet=True)
+    assert_same_vectors("undelivered", "kept", 1e-3)
+    assert_same_classes("undelivered", "kept")

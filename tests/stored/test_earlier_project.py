@@ -1,4 +1,4 @@
-"""The labels, classifiers, caches and pickles of a1d1d2ac give what they gave, see ``make_project.py``."""
+"""The labels, classifiers, caches and pickles of a release give what they gave, see ``make_project.py``."""
 
 import csv
 import json
@@ -18,9 +18,9 @@ KINDS = np.array(["red", "=grün", "0.5"])
 NUMBERS = {"confidence", "value", "low", "high"}
 
 
-@pytest.fixture(autouse=True)
-def project(written_by):
-    written_by("a1d1d2ac-project", "")
+@pytest.fixture(autouse=True, params=["1e8283c5", pytest.param("a1d1d2ac", marks=pytest.mark.ci)])
+def project(written_by, request):
+    written_by(f"{request.param}-project", "")
 
 
 @pytest.fixture

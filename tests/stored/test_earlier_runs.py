@@ -32,7 +32,7 @@ from stopgrad.training.state import TrainState
 from ..data.few_digits import few_held_out
 
 FIRST, BETWEEN, SECOND, ADAPT = "405c27a0", "6d9ab097", "4063960f", "abf9c3e0"
-THIRD, FOURTH, FIFTH = "abccd364", "07ae715b", "a1d1d2ac"
+THIRD, FOURTH, FIFTH, SIXTH = "abccd364", "07ae715b", "a1d1d2ac", "1e8283c5"
 RELEASES = (FIRST, SECOND)
 TRAININGS = [
     *((commit, name) for commit in RELEASES for name in ("digits", "memory", "folder", "shrunk")),
@@ -43,9 +43,11 @@ TRAININGS = [
     (THIRD, "shrunk"),
     (FOURTH, "shrunk"),
     (FIFTH, "shrunk"),
+    (SIXTH, "folder"),
+    (SIXTH, "shrunk"),
 ]
 EVALUATED = [
-    *((commit, "shrunk") for commit in (FIRST, SECOND, THIRD, FOURTH, FIFTH)),
+    *((commit, "shrunk") for commit in (FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH)),
     (BETWEEN, "memory"),
     (SECOND, "distilled"),
     (SECOND, "taught"),
@@ -55,6 +57,7 @@ RELEASED_ADAPTATIONS = [
     *((THIRD, name) for name in ("adapted", "chosen", "patches")),
     *((FOURTH, name) for name in ("adapted", "chosen", "fast")),
     (FIFTH, "adapted"),
+    (SIXTH, "adapted"),
 ]
 ADAPTATIONS = [(ADAPT, "adapted"), *RELEASED_ADAPTATIONS]
 ADAPTED = {name for _, name in ADAPTATIONS}
@@ -264,6 +267,13 @@ def test_a_stopped_embedding_is_completed(commit, name, written_by, embedding):
     assert not piece.exists()
 
 
+def test_a_stopped_embedding_is_completed_from_the_cache_of_the_run(written_by, embedding):
+    written_by(SIXTH, *finished("adapted"))
+    result = sg.embed("adapted", "adapted-results/stopped.npz", "images", quiet=True)
+    assert 0 < result["reused"] < result["images"]
+    assert_same(result.vectors, embedding(Path("adapted-results/images.npz"))["vectors"], "adapted")
+
+
 @pytest.mark.parametrize(("commit", "in_a_file"), [(FIRST, True), (SECOND, False)])
 def test_the_first_command_resumes_although_defaults_have_changed(commit, in_a_file, written_by, quick):
     written_by(commit, "shrunk")
@@ -316,6 +326,7 @@ def test_an_export_describes_itself_as_starting_weights(commit, written_by):
         (THIRD, "folder"),
         *((commit, "adapted") for commit in (THIRD, FOURTH, FIFTH)),
         (FIFTH, "shrunk"),
+        *((SIXTH, name) for name in ("folder", "shrunk", "adapted")),
     ],
 )
 def test_a_pickled_encoder_gives_its_vectors(commit, name, written_by):

@@ -1,0 +1,43 @@
+"""The pickled objects of a release answer as they did, see ``make_objects.py``."""
+
+import pickle
+import sys
+from pathlib import Path
+from pkgutil import resolve_name
+
+import numpy as np
+import pytest
+import torch
+
+from stopgrad.migrations.pickles import MOVED
+
+from .make_objects import ANSWERS
+
+
+@pytest.mark.filterwarnings("ignore::DeprecationWarning", "ignore:Trying to unpickle estimator")
+def test_each_object_is_loaded_and_gives_its_answer(written_by):
+    written_by("1e8283c5-objects", "objects/", "run/", "answers")
+    objects = {file.name: pickle.loads(file.read_bytes()) for file in Path("objects").iterdir()}
+    assert len(objects) == 25
+    assert all(repr(one) for one in objects.values())
+    for name, then in pickle.loads(Path("answers.pickle").read_bytes()).items():
+        now = ANSWERS[name](objects[name])
+        if isinstance(then, np.ndarray | torch.Tensor):
+            np.testing.assert_allclose(now, then, atol=2e-3 * float(abs(then).max()), err_msg=name)
+        else:
+            assert now == then, name
+
+
+@pytest.mark.parametrize("old", MOVED)
+def test_a_moved_class_is_found(old):
+    assert pickle.loads(f"c{old}\n.".replace(":", "\n").encode()) is resolve_name(MOVED[old])
+
+
+def test_a_class_may_be_renamed_in_a_module_that_stays(monkeypatch):
+    monkeypatch.setitem(MOVED, "stopgrad.stored.answers:Answer", "stopgrad.stored.answers:Entry")
+    monkeypatch.setattr("stopgrad.stored.answers", resolve_name("stopgrad.stored.answers"))
+    monkeypatch.delitem(sys.modules, "stopgrad.stored.answers")
+    found = pickle.loads(b"cstopgrad.stored.answers\nAnswer\n.")
+    module = sys.modules["stopgrad.stored.answers"]
+    assert found is module.Entry
+    assert not hasattr(module, "Question")
