@@ -1,6 +1,7 @@
 """Tables of labels, as people and spreadsheets write them."""
 
 import json
+import re
 import shutil
 
 import pytest
@@ -10,6 +11,8 @@ from stopgrad.data.files.blobs import Texts
 from stopgrad.data.sources import load_dataset, survey
 from stopgrad.errors import UsageError
 from stopgrad.labels.tables.label_table import read_tables
+from stopgrad.labels.tables.sheet import Sheet, csv_text
+from stopgrad.labels.tables.spreadsheet import read_text
 
 from .trees import at, fill, read, write
 
@@ -127,9 +130,42 @@ def test_numbers_in_other_columns_are_not_taken_for_files(content, tmp_path, tab
     assert read(tmp_path, labels=table(content))[0] == {"000.jpg": "1", "001.jpg": "0"}
 
 
-def test_the_file_names_tell_the_encoding(tmp_path, table):
-    write(tmp_path, "кот.jpg")
-    assert read(tmp_path, labels=table("file;label\nкот.jpg;да".encode("cp1251")))[0] == {"кот.jpg": "да"}
+WESTERN = ["Grün", "é", "µ", "5 µm", "Möwe", "abîmé", "maçã", "blå"]
+WORDS = {
+    "cp1252": [*WESTERN, "dañado", "naïve", "20°C", "a – b"], "mac_roman": [*WESTERN, "dañado", "20°C"],
+    "cp850": [*WESTERN, "niño"], "cp1250": ["kočka", "żółty"], "cp1251": ["да", "собака", "А"],
+    "cp932": ["猫", "良品"], "gbk": ["正常", "合格"], "cp949": ["고양이"],
+}  # fmt: skip
+
+
+@pytest.mark.parametrize("code_page", WORDS)
+@pytest.mark.parametrize("rows", [2, 40])
+def test_no_garbled_class_passes(code_page, rows, table):
+    for word in WORDS[code_page]:
+        text = "file;label\r\n" + "".join(f"img_{i:03}.jpg;{(word, 'x')[i % 2]}\r\n" for i in range(rows))
+        for unicode in ("utf-8", "utf-8-sig", "utf-16", "utf-16-le"):
+            assert read_text(table(text.encode(unicode))) == (text, None)
+        try:
+            found = read_text(table(text.encode(code_page)))[0]
+        except UsageError as error:
+            found = re.fullmatch(r"its encoding .*perhaps \S+.* save it as UTF-8.*", str(error)) and "refused"
+        assert found in ([text] if code_page == "cp1252" and word in WESTERN else [text, "refused"]), word
+
+
+def test_a_letter_at_the_end_of_a_long_table_counts_and_mixed_encodings_are_refused(table):
+    text = "id,label\n" + "a.png,x\n" * 30_000 + "b.png,Grün\n"
+    assert read_text(table(text))[0] == read_text(table(text.encode("cp1252")))[0] == text
+    for first in ("utf-8", "utf-8-sig"):
+        with pytest.raises(UsageError, match="save it as UTF-8"):
+            read_text(table("id,label\na.png,Grün\n".encode(first) + "b.png,Grün\n".encode("cp1252")))
+
+
+@pytest.mark.parametrize("separator", ",;\t")
+@pytest.mark.parametrize("label", ["tench, Tinca tinca", "a;b;c", "a|b|c|d", "1,5", 'it\'s "5"', "Grün"])
+def test_a_table_that_is_written_back_keeps_its_cells(separator, label, table):
+    for rows in (0, 1, 4, 50):
+        cells = [["id", "label", "asked"], *([f"my cell {i}.png", label, "chosen"] for i in range(rows))]
+        assert Sheet.read(table(csv_text(cells, separator))) == Sheet(cells, 0, separator)
 
 
 def test_a_group_follows_the_split_of_any_of_its_rows(tmp_path, table):

@@ -83,7 +83,7 @@ def _validation_labels(place: Path) -> dict[str, str]:
         if devkit.exists():
             return _of_devkit(devkit)
     if (place / KAGGLE_LABELS).is_file():
-        text, _ = read_text(place / KAGGLE_LABELS, ())
+        text, _ = read_text(place / KAGGLE_LABELS)
         # A row has the image, and then the class and corners of each box. All boxes have the same class.
         return dict(re.findall(r"(ILSVRC2012_val_\d{8})[^\w\r\n]+(n\d{8})", text))
     raise UsageError(

@@ -8,7 +8,6 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import chain, islice
-from pathlib import Path
 
 from stopgrad.data.decoding.decode import SUFFIXES, printable
 from stopgrad.data.files.blobs import Texts
@@ -154,7 +153,7 @@ class _Reader:
             return self._add_layer(table, file, self.names.tiles, label)
         if (sheets := read_sheets(file)) is not None:
             return self._add_workbook(table, sheets)
-        text, guessed = read_text(file, (Path(path).stem for path in self.paths))
+        text, guessed = read_text(file)
         text, classes = without_classes(text)
         table.classes |= classes
         export = read_export(file.name, text, self.settings, self.names.knows)

@@ -3,15 +3,23 @@
 import csv
 import io
 import re
-from collections.abc import Iterable, Iterator, Sequence
-from contextlib import suppress
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from itertools import islice
 
 from stopgrad.data.files.storage import Place, exists, is_folder, stamp_of
 from stopgrad.errors import ReadFailure, UsageError
-from stopgrad.labels.tables.spreadsheet import CLASSES, Row, clean, read_text, rows_of
+from stopgrad.labels.tables.spreadsheet import (
+    CLASSES,
+    Row,
+    clean,
+    is_json,
+    lines_of,
+    read_text,
+    rows_of,
+    separator_of,
+)
 from stopgrad.labels.tables.table_columns import heading
 from stopgrad.labels.tables.workbook import read_sheets
 
@@ -29,8 +37,8 @@ class Sheet:
     separator: str | None = ","
 
     @classmethod
-    def read(cls, place: Place, ids: Sequence[str] = ()) -> "Sheet | None":
-        """Read a file, which need not exist; None if it has another form. ``ids`` tell its encoding."""
+    def read(cls, place: Place) -> "Sheet | None":
+        """Read a file, which need not exist; None if it has another form."""
         if is_folder(place) or place.suffix.lower() in OF_MAPS:
             return None
         if is_new(place):
@@ -38,16 +46,21 @@ class Sheet:
         try:
             if (sheets := read_sheets(place)) is not None:
                 return next(filter(None, map(cls.of_rows, sheets.values())), None)
-            text = read_text(place, ids)[0]
-            if text.startswith(CLASSES):
+            text = read_text(place)[0]
+            if text.startswith(CLASSES) or re.match(r"\s*\[\s*\{", text):
                 return None
-            if re.match(r'\s*\{\s*"', text):
+            if is_json(text):
                 return cls.of_rows(rows_of(text))
+            text = text if text.strip() else ",".join(COLUMNS)
+            separator = separator_of(text)
+            top = _top(cells for _, cells in lines_of(text, separator))
         except ReadFailure:
             raise
         except UsageError:
             return None  # the reader of other forms says what is wrong
-        return _of_text(text if text.strip() else ",".join(COLUMNS))
+        if top is None or separator == " ":  # between spaces, an empty cell would be lost
+            return None
+        return cls([cells for _, cells in lines_of(text, separator)], top, separator)
 
     @classmethod
     def of_rows(cls, rows: Iterable[Row]) -> "Sheet | None":
@@ -133,27 +146,8 @@ def csv_text(rows: Iterable[Sequence[object]], separator: str = ",") -> str:
 
 def _top(lines: Iterable[list[str]]) -> int | None:
     """Return the place of the headings."""
-    with suppress(csv.Error):
-        for at, cells in enumerate(islice(lines, _TITLES)):
-            headings = list(map(heading, cells))
-            if headings.count("id") == headings.count("label") == 1:
-                return None if "annotationid" in headings else at  # Label Studio's ids number its tasks
+    for at, cells in enumerate(islice(lines, _TITLES)):
+        headings = list(map(heading, cells))
+        if headings.count("id") == headings.count("label") == 1:
+            return None if "annotationid" in headings else at  # Label Studio's ids number its tasks
     return None
-
-
-def _of_text(text: str) -> Sheet | None:
-    for separator in ",;\t|":
-        if (top := _top(_lines(text, separator))) is None:
-            continue
-        try:  # an open quotation mark swallows the rest of the file, and with it this last line
-            *cells, last = _lines(text.rstrip("\r\n") + "\n\0", separator)
-        except csv.Error as error:
-            raise UsageError(f"{error}; is a quotation mark missing?") from None
-        if last != ["\0"]:
-            raise UsageError(f"line {len(cells) + 1}: a quotation mark is not closed")
-        return Sheet(cells, top, separator)
-    return None
-
-
-def _lines(text: str, separator: str) -> Iterator[list[str]]:
-    return csv.reader(io.StringIO(text, newline=""), delimiter=separator, skipinitialspace=True)

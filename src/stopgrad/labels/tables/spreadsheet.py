@@ -1,17 +1,18 @@
-"""Read a table of text as spreadsheets save it: in any usual encoding, and with any usual separator."""
+"""Read a table of text as spreadsheets save it. chardet finds its encoding, and CleverCSV its separator."""
 
-import codecs
 import csv
 import io
 import json
+import math
 import re
 import unicodedata
-from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from itertools import islice
 from typing import Any
+
+import chardet
+import clevercsv
 
 from stopgrad.data.files.storage import Place
 from stopgrad.errors import UsageError
@@ -20,12 +21,17 @@ from stopgrad.labels.tools.label_studio import flattened
 Row = tuple[int, list[str]]
 """The number of a line, and its cells."""
 
-_MARKS = {
-    codecs.BOM_UTF32_LE: "utf-32", codecs.BOM_UTF32_BE: "utf-32", codecs.BOM_UTF16_LE: "utf-16",
-    codecs.BOM_UTF16_BE: "utf-16",
-}  # fmt: skip
-_CODE_PAGES = ("cp1252", "mac_roman", "cp850", "cp1250", "cp1251", "cp932", "gbk", "cp949")
-_BINARY = (b"PK\x03\x04", b"\xd0\xcf\x11\xe0", b"PAR1", b"\x1f\x8b")
+_ENCODINGS = (
+    "ascii", "utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32",
+    "cp1252", "mac_roman", "cp850", "cp1250", "cp1251", "cp1254", "cp1257", "cp932", "gb18030",
+)  # fmt: skip
+_SURE = 0.5
+"""chardet's confidence is above 0.8 for Unicode. For small tables in code pages it is below 0.2, and often
+wrong."""
+_DOUBTFUL = re.compile(r"[^\0-\x7f\xa0°µÀ-ÿ]|Ã[\xa0µ]|\b(?![àé])[À-ÿ]+\b")
+"""Signs and words that are rare in Western names, but are what other alphabets look like in cp1252."""
+_SNIFFED = 5
+"""Number of lines that show the separator. In more, commas in the labels would outweigh the headings."""
 CLASSES = "# classes of the data set: "
 """Begins the first line of a stored `GivenTable` that has classes. They follow as JSON."""
 LOOKED_AT = 200
@@ -41,9 +47,7 @@ class GivenTable:
 
     def rows(self) -> Iterator[Row]:
         """Yield the rows that are not empty, as `rows_of` does."""
-        for line, cells in enumerate(self.cells, 1):
-            if any(cleaned := [clean(cell) for cell in cells]):
-                yield line, cleaned
+        return _cleaned(enumerate(self.cells, 1))
 
     @property
     def text(self) -> str:
@@ -70,32 +74,31 @@ def read_bytes(path: Place) -> bytes:
         raise UsageError(error.strerror or str(error)) from error
 
 
-def read_text(path: Place, expected: Iterable[str]) -> tuple[str, str | None]:
+def read_text(path: Place) -> tuple[str, str | None]:
     """Return the text of a file, and its encoding if that had to be guessed.
 
-    Of the encodings that a file does not declare, the one is taken that gives most of the ``expected`` names.
-
     Raises:
-        UsageError: if the file cannot be read, or is not text.
+        UsageError: if the file cannot be read, is not text, or its letters are uncertain.
     """
     content = read_bytes(path)
-    declared = next((name for mark, name in _MARKS.items() if content.startswith(mark)), None)
-    if declared is None and b"\0" in content[:2]:
-        declared = "utf-16-le" if content[0] else "utf-16-be"
-    texts = {}
-    for encoding in (
-        () if content.startswith(_BINARY) else [declared] if declared else ["utf-8", *_CODE_PAGES]
-    ):
-        with suppress(UnicodeError):
-            if "\0" not in (text := content.decode(encoding).replace("\ufeff", "").rstrip("\x1a\0")):
-                if encoding not in _CODE_PAGES:
-                    return text, None
-                texts[encoding] = text
-    if not texts:
+    found = chardet.detect(
+        content, max_bytes=len(content) + 1, include_encodings=_ENCODINGS, compat_names=False
+    )
+    if (encoding := found["encoding"]) is None:
         raise UsageError("not a table of text; save it as CSV")
-    foreign = list(islice((unicodedata.normalize("NFC", one) for one in expected if not one.isascii()), 50))
-    best = max(texts, key=lambda encoding: sum(name in texts[encoding] for name in foreign))
-    return texts[best], best
+    text, is_sure = content.decode(encoding, "replace"), found["confidence"] >= _SURE
+    is_western = not is_sure and text == content.decode("latin-1") and not _DOUBTFUL.search(text)
+    if not (is_sure or is_western) or "\ufffd" in text:
+        raise UsageError(
+            f"its encoding is uncertain (perhaps {encoding}), so letters could be wrong; save it as UTF-8 "
+            "(in Excel: CSV UTF-8)"
+        )
+    return text.replace("\ufeff", "").rstrip("\x1a\0"), "cp1252" if is_western else None
+
+
+def is_json(text: str) -> bool:
+    """Whether a text begins with a JSON object, or a list of them."""
+    return bool(re.match(r'\s*\[?\s*\{\s*"', text))
 
 
 def rows_of(text: str) -> Iterator[Row]:
@@ -104,35 +107,42 @@ def rows_of(text: str) -> Iterator[Row]:
     Raises:
         UsageError: if a quotation mark is not closed, or a line of JSON is wrong.
     """
-    if re.match(r'\s*\[?\s*\{\s*"', text):
+    if is_json(text):
         return rows_of_records(_json_records(text))
-    if stated := re.match(r'"?sep=(.)"?(?=[\r\n])', text, re.IGNORECASE):
-        return _separated(text[stated.end() :], stated[1])
-    lines = text[:100_000].splitlines()[:LOOKED_AT]
-
-    def fit(separator: str) -> tuple[int, int]:
-        """Return how many rows have the most common number of cells above 1, and that number."""
-        widths = Counter(len(next(csv.reader([line], delimiter=separator))) for line in lines)
-        return max(((count, width) for width, count in widths.items() if width > 1), default=(0, 0))
-
-    best = max("\t;,|", key=fit)
-    return _separated(text, best if 2 * fit(best)[0] > fit(" ")[0] or fit(best)[0] > 2 else " ")
+    text = re.sub(r'\A"?sep=[^\r\n]+', "", text, flags=re.IGNORECASE)  # a hint for Excel
+    return _cleaned(lines_of(text, separator_of(text)))
 
 
-def _separated(text: str, separator: str) -> Iterator[Row]:
+def separator_of(text: str) -> str:
+    """Return the character between the cells of a table: a space if it has no other.
+
+    >>> separator_of("file;size\\na.png;1,5\\nb.png;2,5")
+    ';'
+    """
+    lines = [line for line in text[:100_000].splitlines()[:LOOKED_AT] if line]
+    sample = "\n".join(lines[:: math.ceil(len(lines) / _SNIFFED) or 1])
+    dialect = clevercsv.Sniffer().sniff(sample, ",;\t|")
+    return (dialect and dialect.delimiter) or " "
+
+
+def lines_of(text: str, separator: str) -> Iterator[Row]:
+    """Yield all rows with their cells as they are; `UsageError` if a quotation mark is not closed."""
     # an open quotation mark swallows the rest of the file, and with it this last line
-    reader = csv.reader(io.StringIO(f"{text}\n\0", newline=""), delimiter=separator, skipinitialspace=True)
-    line = 1
+    stream = io.StringIO(text.rstrip("\r\n") + "\n\0", newline="")
+    reader, line = csv.reader(stream, delimiter=separator, skipinitialspace=True), 1
     with suppress(csv.Error):
         for cells in reader:
             if cells == ["\0"]:
                 return
             if cells and cells[-1].endswith("\0"):
                 break
-            if any(cleaned := [clean(cell) for cell in cells]):
-                yield line, cleaned
+            yield line, cells
             line = reader.line_num + 1
     raise UsageError(f"line {line}: a quotation mark is not closed, or a cell is too long")
+
+
+def _cleaned(rows: Iterable[tuple[int, Sequence[str]]]) -> Iterator[Row]:
+    return ((line, own) for line, cells in rows if any(own := [clean(cell) for cell in cells]))
 
 
 def clean(cell: str) -> str:

@@ -7,7 +7,7 @@ from typing import Any
 
 from stopgrad.data.settings import DataSettings
 from stopgrad.errors import UsageError
-from stopgrad.labels.tables.spreadsheet import Row, rows_of
+from stopgrad.labels.tables.spreadsheet import Row, is_json, rows_of
 from stopgrad.labels.tools import cvat, ecotaxa, fiftyone, label_studio, roboflow
 from stopgrad.labels.tools.export import Export
 from stopgrad.labels.tools.qupath import read_measurements
@@ -35,7 +35,7 @@ def read_export(
         return None
     if re.match(r"\s*<(\?xml|annotations)", text):
         return cvat.read_cvat(text, settings.label)
-    if not re.match(r'\s*\[?\s*\{\s*"', text):
+    if not is_json(text):
         return export_in_rows(name, rows_of(text), settings)
     try:
         content = json.loads(text)
