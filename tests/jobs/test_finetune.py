@@ -12,7 +12,7 @@ from PIL import Image
 from torch import nn
 
 import stopgrad as sg
-from stopgrad.config.facts import Weights
+from stopgrad.config.facts import Machine, Weights
 from stopgrad.config.finetune import settings_for
 from stopgrad.config.resolve import resolve
 from stopgrad.errors import UsageError
@@ -77,6 +77,7 @@ def test_the_journey_from_a_table_to_an_onnx_file(run, stopgrad, quick_onnx):
     ended = stopgrad("finetune", run, "--labels", "labels.csv", "--out", "small", *tiny)
     assert ended.status == 0, ended.err
     assert "was trained on your classes" in ended.out
+    assert "see the accuracy" in ended.out
     assert (files_of(run), Path("labels.csv").read_bytes()) == before
     report = Path("small/report.html").read_text(encoding="utf-8")
     assert "was trained on your classes" in report
@@ -101,7 +102,9 @@ def test_a_named_column_is_learned_and_a_withheld_label_changes_neither_teacher_
     monkeypatch.setattr(Comparison, "matches", True)
     (taught,) = learned_by(tuned)
     assert len(taught) == 40
-    wrong = {name: label if name in taught else "red" for name, label in LABELS.items()}
+    first, *others = sorted(set(LABELS.values()))
+    swapped = dict(zip([first, *others], [*others, first], strict=True))
+    wrong = {name: label if name in taught else swapped[label] for name, label in LABELS.items()}
     rows = ([name, "ab"[at % 2], label] for at, (name, label) in enumerate(wrong.items()))
     write_rows(Path("both.csv"), [["file", "label", "finding"], *rows])
     tiny = "--epochs", 3, "--model", "convnet-s", "--ignore", "none", "--set", "view_size=16"
@@ -117,7 +120,7 @@ def test_labels_by_coin_claim_no_skill_also_after_a_second_finetune(run, monkeyp
     coins = dict(zip(NAMES[:100], np.random.default_rng(0).choice(["heads", "tails"], 100), strict=False))
     sg.finetune(run, coins, "once", **TINY | {"epochs": 12})
     about = sg.finetune("once", coins, "twice", epochs=12, **BRIEF)["finetuned"]
-    assert (about["is_continued"], about["may_differ"]) == (True, False)
+    assert about["is_continued"]
     assert Run(Path("twice")).settings["encoder"]["weights"] == "once"
     (taught,) = learned_by("twice")
     assert len(taught) == 80
@@ -126,6 +129,17 @@ def test_labels_by_coin_claim_no_skill_also_after_a_second_finetune(run, monkeyp
         assert result["cross_validated"]["images"] == 20
         assert result["cross_validated"]["low"] < 0.5
         assert result.table["confidence"][100:].mean() < 0.7
+
+
+def test_tiny_views_are_trained_in_float32_also_after_a_stop(run, monkeypatch):
+    def train(settings, fabric, *_):
+        raise UsageError(f"{settings.precision} and {fabric.strategy.precision.precision}")
+
+    monkeypatch.setattr("stopgrad.config.machine.inspect_machine", lambda _: Machine("cpu", bf16=True))
+    monkeypatch.setattr("stopgrad.training.finetuning.run.run", train)
+    for _ in range(2):
+        with pytest.raises(UsageError, match="fp32 and 32-true"):
+            sg.finetune(run, LABELS, "new", resume=True, **TINY)
 
 
 def test_a_stopped_run_resumes_to_the_same_weights(run, tuned, dying_at):

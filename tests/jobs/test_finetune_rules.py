@@ -12,6 +12,7 @@ from torch import nn
 from stopgrad.classifiers.classifier import fit_classes
 from stopgrad.classifiers.labels import Labels, lots_of
 from stopgrad.classifiers.space import Space
+from stopgrad.classifiers.trust import assess
 from stopgrad.data.sources import ArrayPart
 from stopgrad.data.views import Views
 from stopgrad.jobs.finetuning.window import best_window, held_out_error
@@ -66,6 +67,28 @@ def test_the_last_label_of_a_class_is_never_set_aside():
         index = np.where(ROWS < 8, ROWS % 2, -1)
         index[row] = 2
         assert not withheld(known_of(index), NOWHERE)[row]
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_each_class_with_two_groups_is_both_tested_and_learned(seed):
+    random = np.random.default_rng(seed)
+    groups = random.integers(10, size=COUNT)
+    index = np.where(ROWS < 90, random.permutation([0] * 4 + [1] * 4 + [2] * 2)[groups], -1)
+    is_random = (ROWS < 30) & (index < 2) & bool(seed % 2)  # enough labels, but none of the rare class
+    held = withheld(known_of(index, is_random, groups), NOWHERE)
+    assert set(index[held]) == set(index[~held]) - {-1} == {0, 1, 2}
+    assert np.array_equal(held & (index == 2), np.isin(groups, groups[held]) & (index == 2))
+
+
+@pytest.mark.parametrize("asked", ["", "chosen", "confirmed"])
+def test_withheld_labels_give_an_accuracy_that_names_the_untested_class(asked):
+    index = np.where(ROWS < 70, np.where(ROWS < 20, ROWS % 2, ROWS % 3), -1)
+    labels, predicted = Labels(("a", "b", "c"), index, np.full(COUNT, asked)), np.where(ROWS < 2, 2, index)
+    figures = assess(labels, predicted, unseen=(ROWS < 20) | (ROWS >= 70))
+    assert (figures["cross_validated"]["value"], figures["cross_validated"]["images"]) == (0.9, 20)
+    assert figures["verdict"].startswith(f"{figures['cross_validated']['text']} on 20 labels")
+    assert "No label of c could be tested" in figures["verdict"]
+    assert "could be tested" not in assess(labels, predicted, unseen=ROWS != 69)["verdict"]
 
 
 def test_the_teacher_knows_neither_withheld_labels_nor_their_classes():
@@ -160,29 +183,27 @@ def test_a_label_overrules_the_teacher(label, towards):
 
 
 @pytest.mark.parametrize(
-    ("differing", "overruled", "confidence", "known", "matches"),
+    ("differing", "overruled", "confidence", "truth", "matches"),
     [
-        (12, 3, 0.92, 0, True),
-        (6, 5, 0.92, 0, False),
-        (17, 0, 0.92, 0, False),
-        (39, 19, 0.6, 0, True),
-        (9, 0, 0.9, 4, True),
-        (9, 0, 0.9, 5, False),
+        (12, 3, 0.92, [], True),
+        (6, 5, 0.92, [], False),
+        (17, 0, 0.92, [], False),
+        (39, 19, 0.6, [], True),
+        (9, 0, 0.9, [0, 1], True),
+        (9, 0, 0.9, [0], False),
+        (50, 50, 0.99, [1, 1, 0], True),
     ],
 )
-def test_a_network_may_be_overruled_half_as_often_as_its_teacher_doubts(
-    differing, overruled, confidence, known, matches
-):
+def test_labels_decide_and_if_they_are_level_the_confidence(differing, overruled, confidence, truth, matches):
     rows = torch.arange(100)
     teacher = torch.column_stack([rows + 1.0, torch.zeros(100)])
     network = torch.full((100, 2), 0.02) * torch.tensor([1, 0])  # on another scale
     network[:overruled, 1], network[overruled:differing, 1] = 0.021, 0.1
-    compared = Comparison.of(
-        network, teacher, torch.full((100,), confidence), torch.where(rows < known, 0, -1)
-    )
+    withheld = torch.tensor(truth + [-1] * (100 - len(truth)))
+    compared = Comparison.of(network, teacher, torch.full((100,), confidence), withheld)
     assert (compared.differing, compared.overruled) == (differing / 100, overruled / 100)
     assert compared.matches is matches
-    assert (compared.labels, compared.teacher_right, compared.network_right) == (known, known, 0)
+    assert (compared.teacher_right, compared.network_right) == (truth.count(0), truth.count(1))
 
 
 def test_focused_vectors_have_the_inner_products_of_scores_and_rest_together():

@@ -110,7 +110,13 @@ def assess(
     random = _Test(labels, left_out, sample.labelled & scored, sample=sample)
     new_groups = _Test(labels, apart, sample.labelled & scored_apart, groups, sample)
     given = _Test(labels, apart, labels.labelled_as(GIVEN) & scored_apart, groups)
+    has_learned = bool((labels.known & ~unseen).any())
+    withheld = labels.known & (in_unseen_groups(unseen, groups) | (sample.labelled & unseen))
+    if has_learned and withheld.sum() >= FEWEST and not (random.is_valid or given.is_valid):
+        # They test the encoder however they were picked. Of copies among them, only one is scored.
+        given = _Test(labels, apart, withheld & (apart >= 0), groups, fewest=FEWEST // 2)
     scored_on, test = ("random", random) if random.is_valid else ("given", given)
+    untested = test.untested() if has_learned else []
 
     strata = None
     if predicted is not None and scored[sample.labelled].all():  # else they would look better than they are
@@ -124,13 +130,24 @@ def assess(
     accuracy = random.accuracy()
     missing = FEWEST - int((sample.labelled & unseen).sum())
     needed = 0 if labels.known.all() else max(missing, sample.waiting if sample.has_gaps else 0)
+    crossed = given.with_baseline()
+    verdict = _verdict(
+        labels,
+        sample,
+        unseen,
+        accuracy,
+        needed,
+        groups is not None,
+        crossed if has_learned else None,
+        untested,
+    )
     return {
         "accuracy": accuracy,
         "headline": accuracy and _headline(accuracy),
-        "verdict": _verdict(labels, sample, unseen, accuracy, needed, has_groups=groups is not None),
+        "verdict": verdict,
         "random_needed": needed,
         "new_groups": None if groups is None else new_groups.with_baseline(),
-        "cross_validated": given.with_baseline(),
+        "cross_validated": crossed,
         "classes": classes,
         "scored_on": scored_on if test.is_valid else None,
         "confusions": test.confusions(),
@@ -160,10 +177,11 @@ class _Test(NamedTuple):
     images: Mask
     groups: Tensor | None = None
     sample: RandomSample | None = None
+    fewest: int = FEWEST
 
     @property
     def is_valid(self) -> bool:
-        return bool(self.images.sum() >= FEWEST) and not (self.sample and self.sample.has_gaps)
+        return bool(self.images.sum() >= self.fewest) and not (self.sample and self.sample.has_gaps)
 
     def accuracy(self) -> Estimate | None:
         return self._right_among(self.images)
@@ -176,6 +194,10 @@ class _Test(NamedTuple):
 
     def recall(self, number: int) -> Estimate | None:
         return self._right_among(self.images & (self.labels.index == number))
+
+    def untested(self) -> list[str]:
+        tested = set(self.labels.index[self.images].tolist())
+        return [name for at, name in enumerate(self.labels.classes) if self.is_valid and at not in tested]
 
     def confusions(self) -> list[Confusion]:
         if not self.is_valid:
@@ -275,9 +297,12 @@ def _headline(accuracy: Estimate) -> str:
 
 def _verdict(
     labels: Labels, sample: RandomSample, unseen: Mask, accuracy: Estimate | None, needed: int,
-    has_groups: bool,
+    has_groups: bool, withheld: Estimate | None, untested: list[str],
 ) -> str:  # fmt: skip
-    """Say what the accuracy rests on, or what to label to get one."""
+    """Say what the accuracy rests on, or what to label to get one.
+
+    An encoder that has learned labels has an accuracy on the ``withheld`` ones, and ``untested`` classes.
+    """
     request = f"Label {counted(needed, 'more random image')}."
     if sample.left is not None and sample.left < needed:
         request = (
@@ -295,6 +320,11 @@ def _verdict(
             sentences.append("It holds for this folder, not for new groups.")
     elif labels.known.all():
         sentences = ["Every image has a label, so this folder needs no estimate."]
+    elif withheld:
+        sentences = [
+            f"{withheld['text']} on {withheld['images']} labels that the encoder has not learned.",
+            "Other images fare alike only if these were picked at random.",
+        ]
     elif sample.has_gaps and sample.size >= FEWEST:
         sentences = ["The random sample does not cover the folder: images were added or left out.", request]
     elif needed:
@@ -303,6 +333,13 @@ def _verdict(
         sentences = ["There are too few labels to tell: a second class is needed."]
     else:
         sentences = ["The random images have not been scored yet."]
+    if untested:
+        sentences.append(
+            f"No label of {', '.join(untested)} could be tested, so accuracy and confidence may not hold for "
+            "all classes."
+        )
+    if withheld and needed and not accuracy:
+        sentences.append(request)
     if seen := int((sample.labelled & ~unseen).sum()):
         sentences.append(
             f"Random images that do not count, since the encoder has learned their labels: {seen}."

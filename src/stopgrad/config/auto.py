@@ -327,17 +327,23 @@ TINY_VIEWS = 16
 gradients in bfloat16."""
 
 
-def precision(name: str, machine: Machine, view_size: int | None = None) -> Precision:
+def precision(name: str, machine: Machine, view_size: int | None = None, encoder: str = "") -> Precision:
     """Return the precision. "auto" is bfloat16 if the hardware multiplies matrices in it, else float32.
 
     On a CPU, it is also float32 for `TINY_VIEWS`.
 
     Raises:
-        UsageError: for fp16 without CUDA, because only there the loss can be scaled.
+        UsageError: for fp16 without CUDA, because only there the loss can be scaled; and for bf16 on a CPU,
+            if the views may reach a stride of the ``encoder`` as one pixel.
     """
+    side = view_size if machine.device == "cpu" and view_size is not None else math.inf
     if name == "auto":
-        is_faulty = machine.device == "cpu" and view_size is not None and view_size <= TINY_VIEWS
-        return "bf16" if machine.bf16 and not is_faulty else "fp32"
+        return "bf16" if machine.bf16 and side > TINY_VIEWS else "fp32"
+    has_fewer_strides = encoder in CONVNETS or is_small(encoder)
+    if name == "bf16" and side <= (TINY_VIEWS // 2 if has_fewer_strides else TINY_VIEWS):
+        raise UsageError(
+            f"precision: on a CPU, bf16 can give wrong gradients for views of {side} pixels; use fp32"
+        )
     if name == "fp16" and machine.device != "cuda":
         raise UsageError(f"precision: fp16 needs CUDA, but the device is {machine.device}; use bf16 or fp32")
     return cast(Precision, name)

@@ -41,9 +41,11 @@ def inspect_machine(device: str) -> Machine:
     return Machine(device, bf16, torch.get_num_threads())
 
 
-def resolve_precision(name: str, device: str, view_size: int | None = None) -> auto.Precision:
+def resolve_precision(
+    name: str, device: str, view_size: int | None = None, encoder: str = ""
+) -> auto.Precision:
     """Return `auto.precision` for a device of this machine."""
-    return auto.precision(name, inspect_machine(device), view_size)
+    return auto.precision(name, inspect_machine(device), view_size, encoder)
 
 
 def resolve_threads(threads: int | Literal["auto"], device: str, encoder: str) -> int:

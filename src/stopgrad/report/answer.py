@@ -257,11 +257,11 @@ def _after_finetuning(run: Run, folder: str) -> Iterator[Step]:
         yield Step("If the run was stopped, repeat its command with --resume.")
         return
     classify = f"stopgrad classify {quote(folder)} --out classes.csv"
-    yield Step("Classify all images, and see the accuracy.", classify)
+    yield Step(finetuned.to_classify(run.summary["finetuned"]), classify)
     if run.folder.small_run.is_dir():
         small = quote_path(folder, run.folder.small_run.name)
         yield Step(
-            "The small network is a run of its own. It is faster, but less accurate.",
+            "The small network is a run of its own. It is faster, but has not passed the test.",
             f"stopgrad classify {small}",
         )
     else:

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from stopgrad._utils.files import JsonObject
 
-NO_ACCURACY = "For the accuracy, run stopgrad classify. It tests the network on the withheld labels."
+NO_ACCURACY = "The training measures no accuracy. At its end, the network is tested on the withheld labels."
 
 
 def headline(about: JsonObject) -> str:
@@ -12,6 +12,12 @@ def headline(about: JsonObject) -> str:
     if about["delivered"] == "network":
         return f"A network of {about['megabytes']:.1f} MB was trained on your classes."
     return "The fine-tuned network does not match its teacher, so the teacher's encoder was kept."
+
+
+def to_classify(about: JsonObject) -> str:
+    """Say what `classify` gives. An accuracy is promised only if enough labels were withheld for it."""
+    has_accuracy = about["delivered"] == "network" and about.get("has_accuracy")
+    return "Classify all images, and see the accuracy." if has_accuracy else "Classify all images."
 
 
 def sentences(about: JsonObject) -> Iterator[str]:
@@ -38,6 +44,10 @@ def sentences(about: JsonObject) -> Iterator[str]:
             f"Of {compared['labels']:,} withheld labels, the network gets {compared['network_right']:,} "
             f"right and the teacher {compared['teacher_right']:,}."
         )
+        if untested := about.get("untested"):
+            yield f"They include no label of {', '.join(untested)}, so this may not hold for all classes."
+    else:
+        yield "No withheld label could test it, so confidence alone has decided."
     if about.get("window", 1) < 1:
         yield (
             f"It sees a square in the middle, {100 * about['window']:.0f} % of the shorter side, where the "

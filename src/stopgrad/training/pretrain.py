@@ -248,7 +248,9 @@ def complete(settings: RunSettings) -> RunSettings:
     device = resolve_device(settings.device)
     check_compile(settings.compile, device, settings.accumulate)
     return settings.but(
-        precision=resolve_precision(settings.precision, device, settings.view_size),
+        precision=resolve_precision(
+            settings.precision, device, settings.make_views().size, settings.encoder.name
+        ),
         threads=resolve_threads(settings.threads, device, settings.encoder.name),
     )
 

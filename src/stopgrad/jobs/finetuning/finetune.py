@@ -14,7 +14,6 @@ from stopgrad._utils.progress import clock, display, phase, warn
 from stopgrad.config import flags
 from stopgrad.config.finetune import for_window, settings_for
 from stopgrad.config.layers import section
-from stopgrad.config.machine import resolve_device, resolve_precision
 from stopgrad.config.parse import merge, read_yaml
 from stopgrad.config.schema import RunSettings, validate
 from stopgrad.data.sources import DataSettings, listed_once
@@ -35,7 +34,7 @@ from stopgrad.runs.build import DataFacts, build_learner
 from stopgrad.runs.fabric import Fabric
 from stopgrad.runs.folder import holds_run
 from stopgrad.runs.memory import freed_memory_kept
-from stopgrad.runs.processes import connect, on_first, peers
+from stopgrad.runs.processes import connect, launch, on_first, peers
 from stopgrad.runs.time_limit import TARGET, seconds_of
 from stopgrad.runs.whereabouts import write_settings
 from stopgrad.starting_weights import read_start
@@ -121,8 +120,7 @@ def finetune(
     is_images = given.is_dir() and not RunFolder(given).is_run()
     source = folder.teacher_run if is_images else _ended(given).path
     is_new = plan or _is_new(folder, given, resume)
-    precision = resolve_precision(changes.get("precision", "auto"), resolve_device(device))
-    fabric = connect(device, precision)
+    fabric = connect(device, "fp32")  # the precision of the training depends on its views
     with freed_memory_kept(), peers(fabric), display(not quiet) as shown, listed_once():
         if is_new and is_images:
             on_first(fabric, lambda: _check_folder(given, source, labels))
@@ -145,8 +143,9 @@ def finetune(
             training_set = TrainingSet.read(folder.material)
             if not is_new:
                 _check_resumed(folder, training_set.about["asked"], request)
-            stored = validate(read_yaml(folder.config)).but(device=device, precision=precision)
-            training.run(stored, fabric, folder, training_set, request.template)
+            machine = {"device": device, "precision": changes.get("precision", "auto")}
+            stored = complete(validate(read_yaml(folder.config)).but(**machine))
+            training.run(stored, launch(stored), folder, training_set, request.template)
         if not fabric.is_global_zero:
             return Summary({})
         summary = deliver(folder, source)
@@ -265,8 +264,6 @@ def _prepare(request: _Request, folder: RunFolder, seconds: float | None, until:
     about = {
         "from": str(request.run),
         "is_continued": is_continued,
-        # an encoder that has never learned classes is no better for being different
-        "may_differ": is_continued and not parent.is_finetuned and "stages" not in request.changes,
         "window": window.crop if window else earlier.get("window", 1.0),
         "asked": request.asked,
         "seconds": seconds,
@@ -316,7 +313,7 @@ def _noise(folders: TrainingFolders, settings: RunSettings) -> TrainingSet:
 def _plan(request: _Request, fabric: Fabric, seconds: float | None) -> dict[str, Any]:
     """Measure the speed of the training on noise, which takes as long as images. No file is written."""
     folders, settings = request.complete()
-    step = training.seconds_of_step(settings, fabric, _noise(folders, settings), request.template)
+    step = training.seconds_of_step(settings, launch(settings), _noise(folders, settings), request.template)
     images = min(len(folders.own.held), preparing.most_images(settings))
     if seconds is None:
         steps = settings.epochs * images // settings.batch_size

@@ -66,8 +66,9 @@ def ask(folders: TrainingFolders, most: int, until: float | None) -> PseudoLabel
     part, head = source.images.part, CheapHead.read(source.loaded.folder)
     by_lot = np.argsort(known.lots, kind="stable")
     is_free = ~folders.own.known.labels.known & ~folders.own.test
-    held, free = by_lot[folders.own.held[by_lot]], by_lot[is_free[by_lot]]
-    labelled = np.concatenate([_some_labels(known.labels.index, by_lot, most), held[:MOST_TESTED]])
+    held = _some_labels(folders.own.known.labels.index, by_lot[folders.own.held[by_lot]], MOST_TESTED)
+    labelled = np.concatenate([_some_labels(known.labels.index, by_lot, min(MOST_LABELS, most)), held])
+    free = by_lot[is_free[by_lot]]
     names = set() if head is None else set(head.ids)
     full = FullVectors(source.loaded, part, into=())
     full.recognise(names)
@@ -98,10 +99,10 @@ def ask(folders: TrainingFolders, most: int, until: float | None) -> PseudoLabel
 
 
 def _some_labels(index: Ints, by_lot: Ints, most: int) -> Ints:
-    """Return at most about `MOST_LABELS` and ``most`` labelled rows, with the first of each class."""
+    """Return at most about ``most`` labelled rows, with the first of each class."""
     labelled = by_lot[index[by_lot] >= 0]
     firsts = labelled[np.unique(index[labelled], return_index=True)[1]]
-    return np.union1d(labelled[: min(MOST_LABELS, most)], firsts)
+    return np.union1d(labelled[:most], firsts)
 
 
 def _in_time(vectors: VectorCache, rows: Ints, until: float | None) -> Ints:

@@ -3,11 +3,12 @@
 Shapes: N images.
 """
 
+from collections import defaultdict
 from dataclasses import replace
 
 import numpy as np
 
-from stopgrad.classifiers.labels import RANDOM, Mask
+from stopgrad.classifiers.labels import RANDOM, Ints, Mask
 from stopgrad.classifiers.trust import FEWEST
 from stopgrad.labels.record.known import KnownLabels
 
@@ -16,11 +17,25 @@ SHARE, MOST = 0.1, 500
 
 
 def withheld(known: KnownLabels, test: Mask) -> Mask:
-    """Return the labels (N,) of the random sample and of the ``test`` part, and more if these are too few."""
-    held = known.labels.known & (known.labels.labelled_as(RANDOM) | test)
-    if (held & ~known.learned).sum() >= FEWEST:
-        return held
-    return _with_some_set_aside(known, held)
+    """Return the labels (N,) of the random sample and of the ``test`` part, and whole groups beside them.
+
+    First each class gets a withheld group, the rarest first. More follow if the labels are still too few.
+    """
+    split = _Split(known, known.labels.known & (known.labels.labelled_as(RANDOM) | test))
+    index, count = known.labels.index, int(known.labels.known.sum())
+    goal = 0 if split.tested.sum() >= FEWEST else wanted(count)
+    for number in np.argsort(np.bincount(index[index >= 0]), kind="stable"):
+        if number not in index[split.tested]:
+            groups = [group for group in split.groups_of(index == number) if split.can_spare(group)]
+            if groups:  # the first that leaves half of the labels, or else the smallest
+                group = min(groups, key=lambda group: max(split.held.sum() + len(group), count / 2))
+                split.withhold(group)
+    for group in split.groups_of(known.labels.known):
+        if split.tested.sum() >= goal:
+            break
+        if split.can_spare(group) and split.held.sum() + len(group) <= count / 2:
+            split.withhold(group)
+    return split.held
 
 
 def wanted(labels: int) -> int:
@@ -32,29 +47,39 @@ def wanted(labels: int) -> int:
     return labels // 4 if labels < 2 * FEWEST else int(np.clip(SHARE * labels, FEWEST, MOST))
 
 
-def _with_some_set_aside(known: KnownLabels, held: Mask) -> Mask:
-    """Add whole groups, in the order of their lots, which is the same for each run of these images.
+class _Split:
+    """The labels that are ``held`` (N,) so far, and the groups that could join them."""
 
-    A group stays if the encoder has learned one of its labels, if it has the last labels of a class, or if
-    less than half of all labels would be left.
-    """
-    index, held = known.labels.index, held.copy()
-    rows = np.flatnonzero(known.labels.known)
-    groups = np.arange(len(index)) if known.groups is None else known.groups.numpy()
-    tried = set(groups[known.learned].tolist())
-    left = np.bincount(index[rows[~held[rows]]], minlength=len(known.labels.classes))
-    missing = wanted(len(rows)) - int((held & ~known.learned).sum())
-    for group in groups[rows[np.argsort(known.lots[rows], kind="stable")]].tolist():
-        if missing <= 0:
-            break
-        if group in tried:
-            continue
-        tried.add(group)
-        members = rows[(groups[rows] == group) & ~held[rows]]
-        after = left - np.bincount(index[members], minlength=len(left))
-        if np.count_nonzero(after) == np.count_nonzero(left) and 2 * after.sum() >= len(rows):
-            held[members], left, missing = True, after, missing - len(members)
-    return held
+    def __init__(self, known: KnownLabels, held: Mask) -> None:
+        self.held, self._index, self._learned = held, known.labels.index, known.learned
+        groups = np.arange(len(held)) if known.groups is None else known.groups.numpy()
+        rows = np.flatnonzero(known.labels.known & ~held)
+        self._left = np.bincount(self._index[rows], minlength=len(known.labels.classes))
+        # a group that the encoder has learned can test nothing
+        rows = rows[~np.isin(groups[rows], groups[known.learned])]
+        members = defaultdict(list)
+        for row in rows[np.argsort(known.lots[rows], kind="stable")].tolist():
+            members[groups[row]].append(row)
+        self._groups = list(map(np.array, members.values()))
+
+    @property
+    def tested(self) -> Mask:
+        """The withheld labels (N,) that the encoder has not learned before."""
+        return self.held & ~self._learned
+
+    def groups_of(self, images: Mask) -> list[Ints]:
+        """Return the rows of each group that has such images, by lot. All runs have the same order."""
+        return [rows for rows in self._groups if images[rows].any() and not self.held[rows[0]]]
+
+    def can_spare(self, rows: Ints) -> bool:
+        """Return whether each class keeps a label to learn from without these rows."""
+        classes, counts = np.unique(self._index[rows], return_counts=True)
+        return bool((self._left[classes] > counts).all())
+
+    def withhold(self, rows: Ints) -> None:
+        """Add these rows to the withheld ones."""
+        self.held[rows] = True
+        np.subtract.at(self._left, self._index[rows], 1)
 
 
 def without(known: KnownLabels, held: Mask) -> KnownLabels:

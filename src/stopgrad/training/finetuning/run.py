@@ -14,6 +14,7 @@ from stopgrad._utils.resize import PLAIN
 from stopgrad.classifiers.classifier import fit_classes
 from stopgrad.classifiers.labels import GIVEN, Labels
 from stopgrad.classifiers.space import Space
+from stopgrad.classifiers.trust import FEWEST
 from stopgrad.config.machine import describe_device
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.parts import fixed_permutation
@@ -172,7 +173,7 @@ def _finish(
         training_set.confidence[checked],
         training_set.withheld[checked],
     )
-    is_good = not compared.is_refuted if training_set.about["may_differ"] else compared.matches
+    tested = {training_set.classes[number] for number in training_set.withheld.tolist() if number >= 0}
     weights = sum(w.nbytes for w in learner.encoder.state_dict().values())
     written = Run(folder.path)
     outcome = Outcome(
@@ -186,9 +187,11 @@ def _finish(
         published=None,
         finetuned={
             **training_set.about,
-            "delivered": "network" if is_finite and is_good else "teacher",
+            "delivered": "network" if is_finite and compared.matches else "teacher",
             "megabytes": weights / 1e6,
             "comparison": compared._asdict(),
+            "untested": [name for name in training_set.classes if name not in tested],
+            "has_accuracy": compared.labels >= FEWEST,
         },
     )
     save_embedding(folder, shown, embedder.size, session.dataset, measured.plain.h)
