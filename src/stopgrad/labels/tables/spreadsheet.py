@@ -28,7 +28,7 @@ _ENCODINGS = (
 _SURE = 0.5
 """chardet's confidence is above 0.8 for Unicode. For small tables in code pages it is below 0.2, and often
 wrong."""
-_DOUBTFUL = re.compile(r"[^\0-\x7f\xa0°µÀ-ÿ]|Ã[\xa0µ]|\b(?![àé])[À-ÿ]+\b")
+_DOUBTFUL = re.compile(r"[^\0-\x7f\xa0°µÀ-ÿ]|Ã[\xa0µ]|\bæ|\b(?![àé])[À-ÿ]+\b")
 """Signs and words that are rare in Western names, but are what other alphabets look like in cp1252."""
 _SNIFFED = 5
 """Number of lines that show the separator. In more, commas in the labels would outweigh the headings."""
