@@ -22,6 +22,7 @@ from stopgrad.labels.objects.arrays import LabelsLike
 from stopgrad.networks._given import template_of
 from stopgrad.runs.fabric import Fabric
 from stopgrad.runs.images import run_data, with_changes
+from stopgrad.runs.lineage import tell_newest
 from stopgrad.runs.loading import LoadedRun, load_run
 
 Data: TypeAlias = ImagesLike
@@ -71,7 +72,7 @@ class Inputs:
         ``precision`` and ``fabric`` are as for `load_run`.
         """
         module, settings = template_of(model), as_data(data)
-        load = cache(partial(load_run, Path(run), device, precision, fabric, module))
+        load = cache(partial(_load, Path(run), device, precision, fabric, module))
         return cls(Path(run), settings, labels_in_order(labels, data, settings), device, module, exact, load)
 
     @property
@@ -95,7 +96,7 @@ class Inputs:
 
     def with_run(self, run: Path) -> "Inputs":
         """Return the same inputs for a run that is yet to be loaded."""
-        load = cache(partial(load_run, run, self.device, "fp32", None, self.module))
+        load = cache(partial(_load, run, self.device, "fp32", None, self.module))
         return replace(self, run=run, load=load)
 
     def with_labels_apart(self) -> "Inputs":
@@ -103,6 +104,12 @@ class Inputs:
         data = data_changes(self.data)
         labels = data.pop("labels", self.labels)
         return replace(self, data=data, labels=labels)
+
+
+def _load(run: Path, *arguments: Any) -> LoadedRun:
+    loaded = load_run(run, *arguments)
+    tell_newest(run)
+    return loaded
 
 
 def with_labels(data: Data, labels: Any, quiet: bool = False, **settings: Any) -> Data:

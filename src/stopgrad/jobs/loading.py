@@ -8,6 +8,7 @@ from stopgrad.errors import UsageError, local_input
 from stopgrad.exports import PretrainedEncoder, Transform, read_encoder
 from stopgrad.jobs.inputs import job
 from stopgrad.networks._given import refuse_unused, template_of
+from stopgrad.runs.lineage import tell_newest
 from stopgrad.runs.loading import load_run
 from stopgrad.stored.exports import export_files
 from stopgrad.stored.run import RunFolder
@@ -40,6 +41,7 @@ def load_encoder(path: str | Path, *, model: nn.Module | None = None) -> Pretrai
             f"{path}: no run and no exported encoder here; give the folder that you chose with --out"
         )
     loaded = load_run(path, "cpu", module=module)
+    tell_newest(path)
     encoder, facts = loaded.encoder, loaded.facts
     transform = Transform(encoder.image_size, facts.mean, facts.std, encoder.settings.resize, loaded.reading)
     return PretrainedEncoder(encoder, transform)

@@ -11,6 +11,7 @@ from stopgrad.data.settings import NONE
 from stopgrad.errors import is_url
 from stopgrad.jobs import earlier
 from stopgrad.jobs.inputs import Data, Inputs, data_changes, job
+from stopgrad.jobs.labelling._improvement import with_newest_run
 from stopgrad.jobs.labelling._new_run import new_run_for
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.label_page.api import LabelPage
@@ -39,7 +40,7 @@ def open_page(
             if shown.visible and not new.is_finished:
                 shown.note(f"{new.out} is adapted while you label; if you stop, the same command continues")
         return LabelPage(work)
-    changes = data_changes(inputs.data)
+    inputs, changes = with_newest_run(inputs, classifier), data_changes(inputs.data)
     if anchored and "name" in changes and Path(changes["name"]).is_dir():
         changes["name"] = Path(changes["name"]).absolute()
     if anchored:

@@ -60,6 +60,7 @@ RECORD = Format("record of labels", 1)
 LEARNED = Format("learned labels", 1)
 CHEAP_HEAD = Format("cheap head", 1)
 MATERIAL = Format("material of a fine-tuning", 1)
+LINEAGE = Format("lineage", 1)
 SWEEP = Format("sweep", 1)
 CACHE = Format("cache", 3)
 

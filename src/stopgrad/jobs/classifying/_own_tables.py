@@ -6,6 +6,7 @@ import itertools
 import os
 import re
 import secrets
+import shutil
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import lru_cache
@@ -26,6 +27,7 @@ from stopgrad.labels.record.record import Record
 from stopgrad.labels.tables.sheet import as_text
 
 CLASSES = Path("classes.csv")
+_TOKEN = Path("classes.sha256")
 
 
 @dataclass(frozen=True)
@@ -46,8 +48,7 @@ class OwnTables:
     def remember(self, table: Path) -> None:
         """Give the receipt of a table that was just written its origin."""
         with suppress(OSError, ReadFailure, UnreadableImage):
-            if not self._token.is_file():
-                self._token.write_bytes(secrets.token_hex(32).encode() + b"\n")
+            _make_token(self._token)
             Receipt(table).write(file_digest(table), self._origin(table))
 
     def name_for(self, wanted: Path) -> Path:
@@ -65,7 +66,7 @@ class OwnTables:
     @property
     def _token(self) -> Path:
         """The file whose first line stands for this run and these images, also after they have moved."""
-        return self.run / f"classes{suffix_of(self.settings, self.own)}.sha256"
+        return self.run / _TOKEN.with_stem(_TOKEN.stem + suffix_of(self.settings, self.own))
 
     def _is_own(self, table: Path) -> bool:
         origin = Receipt(table).origin()
@@ -92,6 +93,18 @@ class OwnTables:
             if listed.endswith(name) and as_text(name) == listed:  # the quick test first
                 return pixel_digest(self.part, row).text.encode()
         return b""
+
+
+def pass_tables_on(old: Path, new: Path) -> None:
+    """Let a run replace the tables that an older one has written for the same images."""
+    with suppress(OSError):
+        _make_token(old / _TOKEN)
+        shutil.copyfile(old / _TOKEN, new / _TOKEN)
+
+
+def _make_token(file: Path) -> None:
+    if not file.is_file():
+        file.write_bytes(secrets.token_hex(32).encode() + b"\n")
 
 
 def labels_name(record: Record) -> str:

@@ -1,12 +1,20 @@
 """What the page's button "Improve the encoder" does for a folder."""
 
+import shutil
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from stopgrad import jobs
+from stopgrad._utils.progress import note
+from stopgrad.data.settings import NONE
+from stopgrad.jobs.classifying._own_tables import pass_tables_on
+from stopgrad.jobs.inputs import Inputs, data_settings
+from stopgrad.jobs.labelling._new_run import REQUEST
 from stopgrad.labels.objects.arrays import LabelsLike
+from stopgrad.labels.record.places import are_own
 from stopgrad.report.finetuned import headline
+from stopgrad.runs.lineage import newest, record_successor
 
 MINUTES = 8
 """The time limit of the fine-tuning."""
@@ -41,6 +49,28 @@ class Improvement(NamedTuple):
             f"About {MINUTES} minutes: a small, fast network learns your classes. If it does not match the "
             "present encoder, that one's last layer is solved again with your labels instead."
         )
+
+
+def replace_run(old: Path, new: Path) -> None:
+    """Let the command that began with a run go on with the improved one, and with its table of classes."""
+    pass_tables_on(old, new)
+    if (old / REQUEST).is_file():
+        shutil.copyfile(old / REQUEST, new / REQUEST)
+    record_successor(old, new)
+
+
+def with_newest_run(inputs: Inputs, classifier: str | Path | None) -> Inputs:
+    """Return the inputs of `label` with the run that has replaced theirs.
+
+    A classifier and the labels of other folders belong to the run that is named.
+    """
+    if (run := newest(inputs.run)) == inputs.run or classifier not in (None, NONE):
+        return inputs
+    improved = inputs.with_run(run)
+    if inputs.data and not are_own(improved.loaded, data_settings(improved.loaded, inputs.data)):
+        return inputs
+    note(f"going on with {run}, which has replaced {inputs.run}")
+    return improved
 
 
 def finetuned(

@@ -24,6 +24,7 @@ from stopgrad.data.splits.splits_file import Kept
 from stopgrad.errors import UsageError, local_input, local_output
 from stopgrad.jobs.inputs import changes_of, data_changes
 from stopgrad.jobs.new_runs import each_run_name
+from stopgrad.runs.lineage import newest
 from stopgrad.runs.time_limit import seconds_of
 from stopgrad.runs.whereabouts import images_of, keep_images, keep_places, other_place
 from stopgrad.stored.links import real
@@ -33,6 +34,8 @@ IMAGES = 500
 """The size of a run without a time limit. A fixed amount of work gives the same encoder on a busy machine."""
 REQUEST = "label-request.txt"
 """The file in the run that says what it was begun for. Labels may be saved before any setting is."""
+_IMPROVED = r"-(refit|finetuned)\d+"
+"""The end of the name of a run that the page has improved."""
 
 
 def new_run_for(place: str | Path, data: jobs.Data, device: str, **adapting: Any) -> "NewRun | None":
@@ -85,9 +88,9 @@ class NewRun:
         given = new.settings
         rest = each_run_name(given.data.name, given.method, given.seed) if out is None else iter([Path(out)])
         first = next(rest)
-        for place in _runs_near(Path(images), first.name) if out is None else [first]:
-            if (there := replace(new, out=place))._is_begun:
-                return there
+        for place in _runs_near(Path(images), first.name) if out is None else _or_improved(first):
+            if replace(new, out=place)._is_begun:
+                return replace(new, out=newest(place))
         for place in chain([first], rest):
             if not (there := replace(new, out=place)).out.exists():
                 return there
@@ -185,12 +188,20 @@ def _without_places(data: dict[str, Any]) -> dict[str, Any]:
     return data | {"name": None, "labels": table and PureWindowsPath(table).name}
 
 
+def _or_improved(run: Path) -> list[Path]:
+    """Return a run, or if it has been deleted, those that the page has made from it."""
+    improved = re.compile(re.escape(run.name) + _IMPROVED)
+    return (
+        [run] if run.exists() else sorted(one for one in run.parent.glob("*") if improved.fullmatch(one.name))
+    )
+
+
 def _runs_near(images: Path, name: str) -> Iterator[Path]:
     """Yield the runs that `label` has named itself, in the working folder or one around the images.
 
     ``name`` is that of a new run. Those of other names come last, since the images may have had another.
     """
-    usual = re.compile(r".*-adapt-\d+(-\d+)?")
+    usual = re.compile(rf".*-adapt-\d+(-\d+)?({_IMPROVED})?")
     for folder in (Path(), *real(images).parents):
         runs = [file.parent for file in folder.glob(f"runs/*/{REQUEST}") if usual.fullmatch(file.parent.name)]
         for run in sorted(runs, key=lambda run: (not run.name.startswith(name), len(run.name), run.name)):

@@ -28,7 +28,7 @@ from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling import _preview as preview
 from stopgrad.jobs.labelling._cascade import preview_of
 from stopgrad.jobs.labelling._first_look import MOST, FirstLook
-from stopgrad.jobs.labelling._improvement import Improvement, finetuned
+from stopgrad.jobs.labelling._improvement import Improvement, finetuned, replace_run
 from stopgrad.jobs.labelling._new_run import NewRun
 from stopgrad.jobs.labelling._pool import FIRST, Pool, Supply, Task, drawable
 from stopgrad.labels.objects.arrays import LabelsLike
@@ -96,7 +96,9 @@ class Labelling:
     def with_run(self, run: Path) -> "Labelling":
         """Go on with the same images and table, and the encoder of a run that was made from this one."""
         source = replace(self.source, inputs=self.inputs.with_run(run))
-        return Labelling(source.inputs, self.record.with_run(source.loaded), source)
+        work = Labelling(source.inputs, self.record.with_run(source.loaded), source)
+        replace_run(self.folder, run)
+        return work
 
     @property
     def source(self) -> ImageSource:

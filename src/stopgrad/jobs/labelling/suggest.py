@@ -18,6 +18,7 @@ from stopgrad.errors import UsageError
 from stopgrad.jobs import earlier
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inputs import Inputs, job
+from stopgrad.jobs.labelling._improvement import with_newest_run
 from stopgrad.jobs.labelling._new_run import new_run_for
 from stopgrad.jobs.labelling._pool import FIRST, drawable
 from stopgrad.jobs.labelling.labelling import Labelling
@@ -79,6 +80,7 @@ def suggest(
             earlier.refuse(classifier)
             new.adapt()
             inputs = inputs.with_run(new.out).with_data({})
+        inputs = with_newest_run(inputs, classifier)
         source, record = ImageSource.labelled(inputs, writing=True)
         afresh = labels is None and bool(record.read().labels.known.all())
         before = [] if afresh else record.tables
