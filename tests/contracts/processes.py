@@ -36,7 +36,10 @@ EVALUATED = 70
 
 
 def settings(name: str) -> RunSettings:
-    """The settings of a method, or for the name of an encoder those of BYOL with it."""
+    """The settings of a method, or for the name of an encoder those of BYOL. NAME*3 has three views."""
+    if "*" in name:
+        name, views = name.split("*")
+        return settings(name).but(view_count=int(views))
     if name not in CATALOG:
         return settings("byol").but(encoder={"name": name}, view_size=16 if name == "resnet-s" else 32)
     out = {} if name in ("distil", "patches") else {"out": 8}  # there it follows the teacher

@@ -248,11 +248,14 @@ def contents(path) -> dict[str, Tensor]:
     return found
 
 
-@pytest.mark.parametrize("name", BY_MODULE)
-def test_it_trains_and_resumes_exactly(name, tmp_path, evaluations, copied_at, monkeypatch):
+@pytest.mark.parametrize(
+    ("name", "views"),
+    [*(pytest.param(one.id, 2, id=one.id, marks=one.marks) for one in BY_MODULE), ("isoloss", 5)],
+)
+def test_it_trains_and_resumes_exactly(name, views, tmp_path, evaluations, copied_at, monkeypatch):
     """Two epochs of two steps, cut in the middle of the second, against the same without a cut."""
     monkeypatch.setattr("stopgrad.networks.patches.DRAWN", 4000)
-    own = settings(name, epochs=2, checkpoint_minutes=1e-9, views=CROPS.model_dump())
+    own = settings(name, epochs=2, checkpoint_minutes=1e-9, views=CROPS.model_dump(), view_count=views)
     with copied_at(tmp_path / "whole", {3: tmp_path / "cut"}):
         result = run(own, tmp_path / "whole", show_progress=False)
     assert math.isfinite(result["loss"])

@@ -320,11 +320,11 @@ def test_a_preflight_stops_at_a_fault_and_changes_nothing_else(brief, tmp_path, 
     assert "frozen" not in log
 
 
-@pytest.mark.parametrize("on_collapse", ["warn", "stop"])
-def test_a_collapse_is_named_while_it_trains(on_collapse, brief, tmp_path, unmeasured):
+@pytest.mark.parametrize(("on_collapse", "views"), [("warn", 2), ("stop", 2), ("stop", 4)])
+def test_a_collapse_is_named_while_it_trains(on_collapse, views, brief, tmp_path, unmeasured):
     collapsing = brief(
         method="byol-nosg", views="digits", optimizer={"lr": 1.0}, epochs=6, schedule={"warmup_epochs": 0},
-        on_collapse=on_collapse,
+        on_collapse=on_collapse, view_count=views,
     )  # fmt: skip
     result = run(collapsing, tmp_path, show_progress=False)
     assert math.isfinite(result["loss"])

@@ -29,7 +29,7 @@ LABELS, INDICES = torch.arange(IMAGES) % 3, torch.arange(IMAGES)
 
 
 def parts_side_by_side(method):
-    """A loss that runs the predictor again, or needs more views, goes another way (`runs_side_by_side`)."""
+    """A loss that runs the predictor again, or has views without gradients, goes another way."""
     another_way = isinstance(method, Method) and (method.calls_predictor or method.views > 2)
     return set() if another_way else parts(method)
 
@@ -131,6 +131,18 @@ def test_other_sentences(changes):
     both = beside(net)
     gradients, _ = train(net, lambda pair: both(pair, None, parts=1))
     expected, _ = train(twin, one_after_the_other(twin))
+    assert_close(gradients, expected)
+    assert_close(net.state_dict(), twin.state_dict())
+
+
+@pytest.mark.parametrize("count", [4, 5])
+def test_more_views_go_two_at_a_time(count):
+    net = learner(method="byol", view_count=count).double()
+    twin, many = copy.deepcopy(net), tuple(views(step)[0] for step in range(count))
+    both = beside(net)
+    gradients, nodes = train(net, lambda _: both(many, None, parts=1), steps=2)
+    expected, _ = train(twin, lambda _: one_after_the_other(twin)(many), steps=2)
+    assert len(nodes.z) == count
     assert_close(gradients, expected)
     assert_close(net.state_dict(), twin.state_dict())
 

@@ -126,6 +126,9 @@ class RunSettings(StoredSettings):
     solo-learn-96."""
     view_size: int = Field(ge=4)
     """Width and height in pixels of the images given to the encoder. Smaller images are faster."""
+    view_count: int = Field(2, ge=2, le=256)
+    """Number of views of each image in a step. The loss is the mean over all pairs of them. Time and memory
+    of a step grow in proportion."""
     encoder: EncoderSettings
     """The network that turns an image into a vector. You keep this network after training."""
     projector: ProjectorSettings
@@ -204,7 +207,13 @@ class RunSettings(StoredSettings):
         """The method with all its options: those of the catalogue, changed by these settings."""
         if self.target is None:
             return Supervised()
-        return Method.model_validate({name: getattr(self, name) for name in OPTIONS})
+        return Method.model_validate({name: getattr(self, name) for name in (*OPTIONS, "view_count")})
+
+    @property
+    def views_per_image(self) -> int:
+        """Number of views that a step needs: `view_count`, unless the target has a number of its own."""
+        method = self.full_method
+        return method.views if isinstance(method, Method) else self.view_count
 
     @property
     def has_start(self) -> bool:

@@ -1,6 +1,6 @@
 """How much of a loss term's gradient reaches the query: all of it, or a part.
 
-Legend: B batch, D width; nodes are (B, D).
+Legend: B batch, D width, V views; nodes are (B, D).
 """
 
 from typing import Annotated, ClassVar, Literal
@@ -12,6 +12,7 @@ from torch import Tensor
 from stopgrad._utils.frozen import Frozen, named
 from stopgrad.diagnostics import unit
 from stopgrad.methods.distances import Distance
+from stopgrad.methods.distances.distance import mean_over_pairs
 from stopgrad.methods.precision import at_least_float32
 
 
@@ -63,6 +64,10 @@ class GradientRule(Frozen):
         """Return one term of the loss, a scalar. ``basic`` is the query's node, but of the key's view."""
         return distance(query, key)
 
+    def across(self, distance: Distance, queries: Tensor, keys: Tensor) -> Tensor:
+        """Return the mean of `term` over all pairs of different views; queries and keys are (V, B, D)."""
+        return distance.across(queries, keys)
+
     def explain(self) -> str:
         """Return a sentence on how the gradient is changed, with a space before it, or an empty text."""
         return ""
@@ -95,6 +100,9 @@ class Tangential(GradientRule):
         """Return the same value; gradients of the normalised nodes keep only their tangential part."""
         return distance(tangential(unit(query)), tangential(unit(key)))
 
+    def across(self, distance: Distance, queries: Tensor, keys: Tensor) -> Tensor:
+        return distance.across(tangential(unit(queries)), tangential(unit(keys)))
+
     def explain(self) -> str:
         return " Gradient: by q/||q|| and k/||k||, the tangential part only."
 
@@ -123,6 +131,10 @@ class Decomposed(GradientRule):
         assert pull is not None, "Method checks it"
         target = pull.target(center=self.center, residual=self.residual)
         return -(unit(query) * target).sum(dim=-1).mean()
+
+    def across(self, distance: Distance, queries: Tensor, keys: Tensor) -> Tensor:
+        q, k = queries.unbind(), keys.unbind()
+        return mean_over_pairs(lambda u, v: self.term(distance, q[u], k[v], q[v]), len(q))
 
     def explain(self) -> str:
         kept = [name for name, keep in (("o_e", self.center), ("r_e", self.residual)) if keep]

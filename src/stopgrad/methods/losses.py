@@ -7,7 +7,12 @@ the gradient on the joint batch. Distances that compare whole batches gather the
 Legend: B batch, D width of the projection; z1, z2 (B, D) the online projections of the two views, p1, p2 the
 predictor's outputs for them, t1, t2 the target network's projections. Pass them raw, neither normalised nor
 centred.
+
+For more than two views, pass one list for each letter: ``byol_loss(p, t)`` with p = [p1, p2, p3, ...]. The
+loss is then the mean over all pairs of different views.
 """
+
+from collections.abc import Sequence
 
 from torch import Tensor
 
@@ -17,10 +22,17 @@ from stopgrad.methods.gradient import Decomposed, StraightThrough
 from stopgrad.methods.method import Method
 from stopgrad.methods.pairing import raft_pairs
 
-Two = tuple[Tensor, Tensor]
+PerView = Sequence[Tensor]
+"""One tensor (B, D) for each view."""
 
 
-def byol_loss(p1: Tensor, p2: Tensor, t1: Tensor, t2: Tensor, distance: Distance | str = "cosine") -> Tensor:
+def byol_loss(
+    p1: Tensor | PerView,
+    p2: Tensor | PerView,
+    t1: Tensor | None = None,
+    t2: Tensor | None = None,
+    distance: Distance | str = "cosine",
+) -> Tensor:
     """The loss of BYOL, SimSiam and DirectPred: 1/2 d(p1, sg(t2)) + 1/2 d(p2, sg(t1)).
 
     SimSiam has no separate target network: pass z1, z2 as t1, t2.
@@ -29,14 +41,14 @@ def byol_loss(p1: Tensor, p2: Tensor, t1: Tensor, t2: Tensor, distance: Distance
     is 4 + 4 L, with L this loss for the default distance, so its gradient is four times as large.
 
     Args:
-        p1, p2, t1, t2: (B, D) each.
+        p1, p2, t1, t2: (B, D) each, or the lists p, t of any number of views.
         distance: "cosine", "squared-l2", "euclidean" or another setting of `Method.distance`.
 
     Returns:
         A scalar; in [-1, 1] for the cosine, where -1 means perfect agreement.
 
     Raises:
-        UsageError: if the tensors are not matrices of one shape.
+        UsageError: if a tensor is missing, or they are not matrices of one shape.
         pydantic.ValidationError: for an unknown distance.
 
     Examples:
@@ -44,15 +56,18 @@ def byol_loss(p1: Tensor, p2: Tensor, t1: Tensor, t2: Tensor, distance: Distance
         >>> z1, z2 = torch.eye(3), torch.eye(3)
         >>> float(byol_loss(2 * z1, z2, z1, z2))
         -1.0
+        >>> float(byol_loss([z1, z1, z1], [z2, z2, z2]))  # three views
+        -1.0
     """
-    return _loss("byol_loss", Method(distance=distance), (p1, p2), (p1, p2), (t1, t2))
+    p, t = _nodes("byol_loss", "pt", p1, p2, t1, t2)
+    return Method(distance=distance).loss(p, p, t)
 
 
 def isoloss(
-    z1: Tensor,
-    z2: Tensor,
-    p1: Tensor,
-    p2: Tensor,
+    z1: Tensor | PerView,
+    z2: Tensor | PerView,
+    p1: Tensor | PerView | None = None,
+    p2: Tensor | None = None,
     t1: Tensor | None = None,
     t2: Tensor | None = None,
     distance: Distance | str = "cosine",
@@ -69,7 +84,8 @@ def isoloss(
     twice ``euclidean``. Their cosine loss has another value but the same gradient.
 
     Args:
-        z1, z2, p1, p2: (B, D) each; p is the predictor's output for z.
+        z1, z2, p1, p2: (B, D) each; p is the predictor's output for z. For any number of views, pass the
+            lists z, p or z, p, t instead of all tensors.
         t1, t2: (B, D) each; by default the target is the online network itself, t = z.
         distance: "cosine" or "euclidean" as published, or another setting of `Method.distance`.
 
@@ -77,7 +93,7 @@ def isoloss(
         A scalar; in [-1, 1] for the cosine.
 
     Raises:
-        UsageError: if the tensors are not matrices of one shape, or only one target is given.
+        UsageError: if a tensor is missing, or they are not matrices of one shape.
         pydantic.ValidationError: for an unknown distance.
 
     Examples:
@@ -91,12 +107,19 @@ def isoloss(
     """
     if (t1 is None) != (t2 is None):
         raise UsageError("isoloss: give both targets t1 and t2, or neither")
-    t = (z1, z2) if t1 is None or t2 is None else (t1, t2)
-    method = Method(gradient=StraightThrough(), distance=distance)
-    return _loss("isoloss", method, (z1, z2), (p1, p2), t)
+    has_targets = (t1 if isinstance(z1, Tensor) else p1) is not None
+    z, p, *t = _nodes("isoloss", "zpt" if has_targets else "zp", z1, z2, p1, p2, t1, t2)
+    return Method(gradient=StraightThrough(), distance=distance).loss(z, p, t[0] if t else z)
 
 
-def raft_loss(p1: Tensor, p2: Tensor, t1: Tensor, t2: Tensor, a: float = 1.0, b: float = 1.0) -> Tensor:
+def raft_loss(
+    p1: Tensor | PerView,
+    p2: Tensor | PerView,
+    t1: Tensor | None = None,
+    t2: Tensor | None = None,
+    a: float = 1.0,
+    b: float = 1.0,
+) -> Tensor:
     """RAFT: a L_align - b L_cross. Pulls the views together, and each away from the target of the same view.
 
     L_align = E||p1 - p2||^2 and L_cross = 1/2 E(||p1 - t1||^2 + ||p2 - t2||^2) on l2-normalised rows. Both
@@ -107,7 +130,7 @@ def raft_loss(p1: Tensor, p2: Tensor, t1: Tensor, t2: Tensor, a: float = 1.0, b:
     Source: Shi et al. (RAFT), Eq. 8.
 
     Args:
-        p1, p2, t1, t2: (B, D) each.
+        p1, p2, t1, t2: (B, D) each, or the lists p, t of any number of views.
         a: weight of the alignment, > 0 in the paper.
         b: weight of the distance to the target, > 0 in the paper.
 
@@ -115,7 +138,7 @@ def raft_loss(p1: Tensor, p2: Tensor, t1: Tensor, t2: Tensor, a: float = 1.0, b:
         A scalar in [-4 b, 4 a].
 
     Raises:
-        UsageError: if the tensors are not matrices of one shape.
+        UsageError: if a tensor is missing, or they are not matrices of one shape.
 
     Examples:
         >>> import torch
@@ -123,17 +146,24 @@ def raft_loss(p1: Tensor, p2: Tensor, t1: Tensor, t2: Tensor, a: float = 1.0, b:
         >>> float(raft_loss(p, p, t, t))
         -2.0
     """
-    method = Method(pairing=raft_pairs(a, b), distance="squared-l2")
-    return _loss("raft_loss", method, (p1, p2), (p1, p2), (t1, t2))
+    p, t = _nodes("raft_loss", "pt", p1, p2, t1, t2)
+    return Method(pairing=raft_pairs(a, b), distance="squared-l2").loss(p, p, t)
 
 
-def byol_prime_loss(p1: Tensor, p2: Tensor, t1: Tensor, t2: Tensor, a: float = 1.0, b: float = 1.0) -> Tensor:
+def byol_prime_loss(
+    p1: Tensor | PerView,
+    p2: Tensor | PerView,
+    t1: Tensor | None = None,
+    t2: Tensor | None = None,
+    a: float = 1.0,
+    b: float = 1.0,
+) -> Tensor:
     """BYOL': a L_align + b L_cross, see `raft_loss`. Times (1/a + 1/b), it is at least E||p1 - t2||^2.
 
     Source: Shi et al. (RAFT), Eq. 6; the factor in their bound is misprinted.
 
     Args:
-        p1, p2, t1, t2: (B, D) each.
+        p1, p2, t1, t2: (B, D) each, or the lists p, t of any number of views.
         a: weight of the alignment, > 0 in the paper.
         b: weight of the distance to the target, > 0 in the paper.
 
@@ -141,7 +171,7 @@ def byol_prime_loss(p1: Tensor, p2: Tensor, t1: Tensor, t2: Tensor, a: float = 1
         A scalar in [0, 4 (a + b)].
 
     Raises:
-        UsageError: if the tensors are not matrices of one shape.
+        UsageError: if a tensor is missing, or they are not matrices of one shape.
 
     Examples:
         >>> import torch
@@ -149,12 +179,18 @@ def byol_prime_loss(p1: Tensor, p2: Tensor, t1: Tensor, t2: Tensor, a: float = 1
         >>> float(byol_prime_loss(p, p, t, t, b=0.5))
         1.0
     """
-    method = Method(pairing=raft_pairs(a, -b), distance="squared-l2")
-    return _loss("byol_prime_loss", method, (p1, p2), (p1, p2), (t1, t2))
+    p, t = _nodes("byol_prime_loss", "pt", p1, p2, t1, t2)
+    return Method(pairing=raft_pairs(a, -b), distance="squared-l2").loss(p, p, t)
 
 
 def decomposed_loss(
-    p1: Tensor, p2: Tensor, t1: Tensor, t2: Tensor, *, center: bool = True, residual: bool = True
+    p1: Tensor | PerView,
+    p2: Tensor | PerView,
+    t1: Tensor | None = None,
+    t2: Tensor | None = None,
+    *,
+    center: bool = True,
+    residual: bool = True,
 ) -> Tensor:
     """SimSiam's loss, with the centre or the residual of its extra gradient removed.
 
@@ -166,7 +202,7 @@ def decomposed_loss(
     Source: Zhang et al. 2022, section 3.3, Table 4.
 
     Args:
-        p1, p2, t1, t2: (B, D) each. For SimSiam, pass z1, z2 as t1, t2.
+        p1, p2, t1, t2: (B, D) each, or the lists p, t of any number of views. For SimSiam, t is z.
         center: keep o_e, which de-centres the vectors.
         residual: keep r_e, which de-correlates their dimensions.
 
@@ -174,7 +210,7 @@ def decomposed_loss(
         A scalar. With only one part, the target is not of length 1, so the value can leave [-1, 1].
 
     Raises:
-        UsageError: if the tensors are not matrices of one shape.
+        UsageError: if a tensor is missing, or they are not matrices of one shape.
 
     Examples:
         >>> import torch
@@ -184,14 +220,26 @@ def decomposed_loss(
         >>> float(decomposed_loss(p, p, z, z, residual=False))
         -1.0
     """
-    method = Method(gradient=Decomposed(center=center, residual=residual))
-    return _loss("decomposed_loss", method, (p1, p2), (p1, p2), (t1, t2))
+    p, t = _nodes("decomposed_loss", "pt", p1, p2, t1, t2)
+    return Method(gradient=Decomposed(center=center, residual=residual)).loss(p, p, t)
 
 
-def _loss(name: str, method: Method, z: Two, p: Two, t: Two) -> Tensor:
-    shapes = {tuple(x.shape) for x in (*z, *p, *t)}
-    if len(shapes) > 1 or len(z[0].shape) != 2:
+def _nodes(name: str, letters: str, *given: Tensor | PerView | None) -> list[PerView]:
+    """Return the views of each of the ``letters``, from two tensors for each or from one list for each."""
+    found = [x for x in given if x is not None]
+    tensors = [x for x in found if isinstance(x, Tensor)]
+    lists = [x for x in found if isinstance(x, list | tuple)]
+    nodes: list[PerView] = lists or [tensors[first : first + 2] for first in range(0, len(tensors), 2)]
+    counts = {len(views) for views in nodes}
+    if len(found) > len(lists or tensors) or len(nodes) != len(letters) or len(counts) > 1 or min(counts) < 2:
+        two = ", ".join(f"{letter}{view}" for letter in letters for view in (1, 2))
+        raise UsageError(
+            f"{name}: give the tensors {two}, or for {', '.join(letters)} a list each with the same two or "
+            "more views"
+        )
+    shapes = {tuple(x.shape) for views in nodes for x in views}
+    if len(shapes) > 1 or nodes[0][0].ndim != 2:
         raise UsageError(
             f"{name}: every tensor is (B, D), all of one shape, got {' and '.join(map(str, sorted(shapes)))}"
         )
-    return method.loss(z, p, t)
+    return nodes

@@ -9,10 +9,11 @@ the encoder's vector, and T_v the features that a teacher gives x_v.
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
+from functools import cache
 from typing import NamedTuple, Self
 
 import torch
-from pydantic import model_validator
+from pydantic import Field, model_validator
 from torch import Tensor, nn
 from torch.func import functional_call
 
@@ -108,6 +109,9 @@ class Method(Frozen):
     Combinations that collapse are allowed, because one may want to study collapse. `notes` returns what
     theory expects. A ``teacher`` can be added to every method.
 
+    The pairing names two views. With a larger ``view_count``, the loss is its mean over all ordered pairs of
+    different views.
+
     Examples:
         >>> simsiam = Method(predictor=Mlp(hidden=64))
         >>> mirror = simsiam.but(pairing=(Pair(query="z1", key="p(t2)"), Pair(query="z2", key="p(t1)")))
@@ -121,12 +125,16 @@ class Method(Frozen):
     pairing: tuple[Pair, ...] = CROSS_VIEW
     distance: DistanceSettings = Cosine()
     teacher: ExtraTeacher | None = None
+    view_count: int = Field(2, ge=2)
 
     @model_validator(mode="after")
     def _has_the_views(self) -> Self:
+        if isinstance(self.target, Expectation) and self.view_count != 2:
+            raise ValueError("view_count: the target 'expectation' has its own views; set target.views")
+        named = self.target.views if isinstance(self.target, Expectation) else 2
         for text in (text for pair in self.pairing for text in (pair.query, pair.key)):
-            if Node.read(text).view > self.views:
-                raise ValueError(f"pairing: {text} is of a view beyond the {self.views} of a step")
+            if Node.read(text).view > named:
+                raise ValueError(f"pairing: {text} is of a view beyond the {named} that a pairing can name")
         return self
 
     @model_validator(mode="after")
@@ -181,7 +189,7 @@ class Method(Frozen):
         """Compute the scalar loss of a batch from its nodes.
 
         Args:
-            z, p, t: the nodes, each with one tensor (B, D) per view.
+            z, p, t: the nodes, each with one tensor (B, D) per view, for two views or more.
             predictor, inverse: the networks that the pairing calls as ``p()`` and ``inv()``; needed if it
                 calls them. ``predictor`` is also needed if `calls_predictor` is true.
         """
@@ -205,14 +213,28 @@ class Method(Frozen):
     def _sum(self, values: "_Values") -> Tensor:
         """Add up the weighted terms of the pairing."""
         of_batch = self.distance.of_batch or self.gradient.of_batch
-        terms = []
-        for pair in self.pairing:
-            query, key = Node.read(pair.query), Node.read(pair.key)
+
+        def rows(node: Node) -> Tensor:
+            return all_gather_with_grad(values[node]) if of_batch else values[node]
+
+        def of_named_views(query: Node, key: Node) -> Tensor:
             # the basic part is used only if the gradient is decomposed
             basic = query._replace(view=key.view) if self.gradient.of_batch else query
-            rows = [values[node] for node in (query, key, basic)]
-            rows = [all_gather_with_grad(x) for x in rows] if of_batch else rows
-            terms.append(pair.weight * self.gradient.term(self.distance, *rows))
+            return self.gradient.term(self.distance, rows(query), rows(key), rows(basic))
+
+        @cache
+        def stacked(node: Node) -> Tensor:
+            return torch.stack([rows(node._replace(view=v + 1)) for v in range(values.views)])
+
+        def of_all_views(query: Node, key: Node) -> Tensor:
+            queries, keys = stacked(query._replace(view=1)), stacked(key._replace(view=1))
+            if query.view != key.view:
+                return self.gradient.across(self.distance, queries, keys)
+            own = [self.gradient.term(self.distance, q, k, q) for q, k in zip(queries, keys, strict=True)]
+            return torch.stack(own).mean()
+
+        term = of_named_views if values.views == 2 or isinstance(self.target, Expectation) else of_all_views
+        terms = [pair.weight * term(Node.read(pair.query), Node.read(pair.key)) for pair in self.pairing]
         return torch.stack(terms).sum()
 
     @property
@@ -224,7 +246,7 @@ class Method(Frozen):
     @property
     def views(self) -> int:
         """Number of views of each image that a step needs."""
-        return self.target.views if isinstance(self.target, Expectation) else 2
+        return self.target.views if isinstance(self.target, Expectation) else self.view_count
 
     @property
     def stops_gradient(self) -> bool:
@@ -249,6 +271,8 @@ class Method(Frozen):
     def explain(self) -> str:
         """The equations of the method, in one paragraph."""
         terms = as_sum(self.pairing)
+        if self.view_count > 2:
+            terms += ", as a mean with all pairs of different views in place of 1 and 2"
         views = "1, 2" if self.views == 2 else f"1 to {self.views}"
         inverse = ", inv another such network" if "inv" in self.functions else ""
         return (
@@ -274,7 +298,7 @@ class _Values(dict[Node, Tensor]):
     def __init__(
         self, functions: dict[str, Callable[[Tensor], Tensor] | None], **letters: Sequence[Tensor]
     ) -> None:
-        self._functions, self._letters = functions, letters
+        self._functions, self._letters, self.views = functions, letters, len(letters["z"])
 
     def __missing__(self, node: Node) -> Tensor:
         if node.functions:

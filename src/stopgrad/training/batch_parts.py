@@ -31,7 +31,7 @@ def fitting_parts(session: Session) -> int:
     settings, fabric = session.settings, session.fabric
     images, parts = settings.batch_size // fabric.world_size, settings.accumulate
     weights = sum(w.nbytes for w in session.learner.parameters() if w.requires_grad)
-    needed = TEMPORARY * 2 * images * bytes_per_view(session)
+    needed = TEMPORARY * settings.view_count * images * bytes_per_view(session)
     room = usable_memory(fabric.device) - COPIES * weights
     for more in possible_parts(images, parts + 1):
         if needed / parts > room:

@@ -75,7 +75,7 @@ def _with_files(pace: Pace, files: Part, session: Session) -> Pace:
     settings, world = session.settings, session.fabric.world_size
 
     def cropped(i: int) -> Tensor:
-        crops = session.views.crops(i, seed=0, epoch=0, count=2)
+        crops = session.views.crops(i, seed=0, epoch=0, count=settings.views_per_image)
         return crops.cut(files.read(i, crops.shrink))
 
     batch = settings.batch_size // world * _seconds_to_read(files, cropped)

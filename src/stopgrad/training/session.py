@@ -106,11 +106,11 @@ class Session:
 
     def batches(self, each: Callable[..., Any] = map) -> Batches:
         """Create the batches of training images for this rank."""
-        settings, fabric, method = self.settings, self.fabric, self.settings.full_method
+        settings, fabric = self.settings, self.fabric
         return Batches(
             self.dataset.train, self.views, settings.batch_size, seed=settings.seed, rank=fabric.global_rank,
             world=fabric.world_size, device=fabric.device, workers=settings.data.workers, map_views=each,
-            count=method.views if isinstance(method, Method) else 2,
+            count=settings.views_per_image,
         )  # fmt: skip
 
     def untrained(self) -> Learner:

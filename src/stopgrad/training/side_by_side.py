@@ -3,7 +3,7 @@
 If several threads share a small operation, they wait for each other longer than they work, and ten times
 longer on a busy machine. The two views of a batch meet only in the loss. So two threads with one view each
 wait for each other only twice per step. The result is the same to the last bit, whichever thread is faster
-and however many processors there are.
+and however many processors there are. More than two views are processed two at a time.
 """
 
 import copy
@@ -18,21 +18,24 @@ from torch.nn.modules.batchnorm import _BatchNorm
 
 from stopgrad.config.schema import RunSettings
 from stopgrad.methods.method import Branch, Learner, Method, Nodes
+from stopgrad.methods.target import Expectation
 from stopgrad.networks.encoders import CONVNETS, is_small
 from stopgrad.runs.fabric import Fabric
 
 
 def runs_side_by_side(settings: RunSettings, fabric: Fabric) -> bool:
-    """Whether `SideBySide` supports a run: two views, one CPU process, one thread, small and not compiled.
+    """Whether `SideBySide` supports a run: one CPU process, one thread, small and not compiled.
 
     timm's other networks are excluded because they may draw random numbers in their forward pass. Losses that
     call the predictor again are excluded because they would use the batch normalisation of one view. Compiled
-    networks in two threads have crashed the process (PyTorch 2.15).
+    networks in two threads have crashed the process (PyTorch 2.15). The views of an `Expectation` need no
+    gradients.
     """
     eager = settings.compile == "none"
     alone = eager and fabric.device.type == "cpu" and fabric.world_size == 1 and settings.threads == 1
     method, name = settings.full_method, settings.encoder.name
-    in_branches = not isinstance(method, Method) or (method.views == 2 and not method.calls_predictor)
+    calls_predictor = isinstance(method, Method) and method.calls_predictor
+    in_branches = not calls_predictor and not isinstance(settings.target, Expectation)
     return alone and (name in CONVNETS or is_small(name)) and in_branches
 
 
@@ -43,15 +46,17 @@ class TwoThreads:
         # the number of threads for an operation is set separately in each calling thread
         self._pool = ThreadPoolExecutor(1, "first-view", torch.set_num_threads, (1,))
 
-    def map(self, function: Callable[..., Any], *pairs: Iterable[Any]) -> tuple[Any, Any]:
+    def map(self, function: Callable[..., Any], *arguments: Iterable[Any]) -> list[Any]:
         """Like the built-in ``map``, for two items at once; the second runs in the caller's thread."""
-        first, second = zip(*pairs, strict=True)
-        running = self._pool.submit(function, *first)
-        try:
-            own = function(*second)
-        finally:
-            running.exception()  # waits, so that the other thread changes nothing after an error
-        return running.result(), own
+        items, results = list(zip(*arguments, strict=True)), []
+        for first, second in zip(items[::2], items[1::2], strict=False):
+            running = self._pool.submit(function, *first)
+            try:
+                own = function(*second)
+            finally:
+                running.exception()  # waits, so that the other thread changes nothing after an error
+            results += [running.result(), own]
+        return results + [function(*last) for last in items[len(results) :]]
 
 
 class SideBySide:
@@ -88,15 +93,24 @@ class SideBySide:
         Returns:
             The nodes as leaves of the graph: no gradient flows from them to the weights any more.
         """
-        branches = self.threads.map(self._branch, (self.learner, self.twin), views)
+        twos = [slice(first, first + 2) for first in range(0, len(views), 2)]
+        branches = [branch for two in twos for branch in self._branches(views[two])]
         leaves = [_cut(branch) for branch in branches]
         with self.fabric.autocast():
             nodes = self.learner.join(leaves, labels, indices)
         self.fabric.backward(nodes.loss / parts)
-        with self._stash_grads():
-            self.threads.map(_backward, branches, leaves)
-        self._take_statistics()
+        for two in twos:
+            with self._stash_grads():
+                self.threads.map(_backward, branches[two], leaves[two])
         return nodes
+
+    def _branches(self, views: tuple[Tensor, ...]) -> list[Branch]:
+        """Run two views at once, or a last one alone."""
+        if len(views) == 1:
+            return [self._branch(self.learner, views[0])]
+        branches = self.threads.map(self._branch, (self.learner, self.twin), views)
+        self._take_statistics()
+        return branches
 
     def _branch(self, learner: Learner, x: Tensor) -> Branch:
         with self.fabric.autocast():  # is set separately in each thread too
@@ -132,7 +146,8 @@ def _norms(module: nn.Module) -> list[_BatchNorm]:
 
 
 def _statistics(norms: list[_BatchNorm]) -> list[Tensor]:
-    return [norm.get_buffer(f"running_{name}") for norm in norms for name in ("mean", "var")]
+    # .data, because they change before the backward pass: autograd keeps them, but does not read them
+    return [norm.get_buffer(f"running_{name}").data for norm in norms for name in ("mean", "var")]
 
 
 def _cut(branch: Branch) -> Branch:

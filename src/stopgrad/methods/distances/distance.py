@@ -1,17 +1,26 @@
 """The base classes of all distances.
 
-Legend: B is the batch size, D the width. A query and a key are (B, D) each; row i of both is from image i.
+Legend: B is the batch size, D the width, V the number of views. A query and a key are (B, D) each; row i of
+both is from image i.
 """
 
 from abc import ABC, abstractmethod
+from collections.abc import Callable
+from itertools import permutations
 from typing import ClassVar
 
+import torch
 from torch import Tensor
 
 from stopgrad._utils.frozen import Frozen
 from stopgrad.diagnostics import Gradient
 from stopgrad.errors import UsageError
 from stopgrad.methods.precision import at_least_float32, full_precision
+
+
+def mean_over_pairs(term: Callable[[int, int], Tensor], views: int) -> Tensor:
+    """Return the mean of the scalars ``term(u, v)`` over all ordered pairs of different views, from 0."""
+    return torch.stack([term(u, v) for u, v in permutations(range(views), 2)]).mean()
 
 
 class Distance(Frozen, ABC):
@@ -28,6 +37,13 @@ class Distance(Frozen, ABC):
     @abstractmethod
     def __call__(self, query: Tensor, key: Tensor) -> Tensor:
         """Return a scalar for two (B, D) tensors."""
+
+    def across(self, queries: Tensor, keys: Tensor) -> Tensor:
+        """Return the mean distance of each view's queries from each other view's keys, (V, B, D) both.
+
+        This computes all V (V - 1) distances. A subclass replaces it if its loss allows a cost linear in V.
+        """
+        return mean_over_pairs(lambda u, v: self(queries[u], keys[v]), len(queries))
 
     @abstractmethod
     def formula(self) -> str:

@@ -49,6 +49,21 @@ def euclidean(query: Tensor, key: Tensor) -> Tensor:
     return 0.5 * (at_least_float32(query) - at_least_float32(key)).square().sum(dim=-1).mean()
 
 
+def _mean_of_others(x: Tensor) -> Tensor:
+    """Return for each view of ``x`` (V, B, D) the mean of the other views."""
+    return (x.sum(dim=0) - x) / (len(x) - 1)
+
+
+def euclidean_across(queries: Tensor, keys: Tensor) -> Tensor:
+    """Return the mean of `euclidean` over all pairs of different views, (V, B, D) both, at a linear cost.
+
+    The mean squared distance from several keys is the squared distance from their mean, plus their variance.
+    """
+    keys = at_least_float32(keys)
+    variance_of_others = (1 - (len(keys) - 1) ** -2) * euclidean(keys, keys.mean(dim=0))
+    return euclidean(queries, _mean_of_others(keys)) + variance_of_others
+
+
 class Cosine(Distance):
     """Compares only the directions of the vectors: their negative cosine similarity, see `cosine`."""
 
@@ -56,6 +71,9 @@ class Cosine(Distance):
 
     def __call__(self, query: Tensor, key: Tensor) -> Tensor:
         return cosine(query, key)
+
+    def across(self, queries: Tensor, keys: Tensor) -> Tensor:
+        return -(unit(queries) * _mean_of_others(unit(keys))).sum(dim=-1).mean()
 
     def formula(self) -> str:
         return "d(q, k) = -<q, k> / (||q|| ||k||)"
@@ -76,6 +94,9 @@ class SquaredL2(Distance):
     def __call__(self, query: Tensor, key: Tensor) -> Tensor:
         return squared_l2(query, key)
 
+    def across(self, queries: Tensor, keys: Tensor) -> Tensor:
+        return 2 * euclidean_across(unit(queries), unit(keys))
+
     def formula(self) -> str:
         return "d(q, k) = || q/||q|| - k/||k|| ||^2"
 
@@ -88,6 +109,9 @@ class Euclidean(Distance):
 
     def __call__(self, query: Tensor, key: Tensor) -> Tensor:
         return euclidean(query, key)
+
+    def across(self, queries: Tensor, keys: Tensor) -> Tensor:
+        return euclidean_across(queries, keys)
 
     def formula(self) -> str:
         return "d(q, k) = 1/2 ||q - k||^2"
@@ -111,7 +135,15 @@ class CrossEntropy(Distance):
     """Temperature of the key's softmax; smaller than the query's, so that the key is sharper."""
 
     def __call__(self, query: Tensor, key: Tensor) -> Tensor:
-        wanted = (at_least_float32(key) / self.teacher_temperature).softmax(dim=-1)
+        return self._from(query, self._wanted(key))
+
+    def across(self, queries: Tensor, keys: Tensor) -> Tensor:
+        return self._from(queries, _mean_of_others(self._wanted(keys)))
+
+    def _wanted(self, key: Tensor) -> Tensor:
+        return (at_least_float32(key) / self.teacher_temperature).softmax(dim=-1)
+
+    def _from(self, query: Tensor, wanted: Tensor) -> Tensor:
         return -(wanted * (at_least_float32(query) / self.temperature).log_softmax(dim=-1)).sum(dim=-1).mean()
 
     def formula(self) -> str:

@@ -126,7 +126,7 @@ class Spectral(SpectralRule):
     """Make W_p asymmetric, as the authors' code can: add (N - N^T) / k at step k (from 1). N is drawn once,
     with independent normal entries of this standard deviation."""
     timing: Literal["after-step", "before-view"] = "after-step"
-    """When a batch enters Fhat, if freq is 1. after-step: both views together, after the optimiser's step, as
+    """When a batch enters Fhat, if freq is 1. after-step: all views together, after the optimiser's step, as
     in the code of Tian et al. 2021. before-view: each view before it is predicted, so rho applies once for
     each view, as in the code of Halvagal et al. 2023."""
 
@@ -154,10 +154,10 @@ class Spectral(SpectralRule):
 class DirectPred(ClosedForm):
     """The DirectPred predictor as a module for any training loop.
 
-    Call it on raw projections. After each optimiser step, call ``after_step((z1, z2))`` once; if you
-    accumulate gradients, pass the projections of all partial batches. It detaches them itself. ``forward``
-    never changes the predictor. Under ``torch.distributed`` the correlation is averaged over the ranks, so
-    that every rank has the same predictor as a single process with the joint batch.
+    Call it on raw projections. After each optimiser step, call ``after_step((z1, z2))`` once, with the
+    projections of all views, and of all partial batches if you accumulate gradients. It detaches them itself.
+    ``forward`` never changes the predictor. Under ``torch.distributed`` the correlation is averaged over the
+    ranks, so that every rank has the same predictor as a single process with the joint batch.
 
     With ``timing="before-view"``, take the predictions from ``join((z1, z2), (p1, p2))``.
 
