@@ -26,11 +26,12 @@ from stopgrad.data.augment import HorizontalFlip
 from stopgrad.data.batches import Batches
 from stopgrad.data.sources import ArrayPart
 from stopgrad.data.views import Views, preset
+from stopgrad.evaluation.online_probe import OnlineProbe
 from stopgrad.lab.papers import EXPERIMENTS
 from stopgrad.methods.catalog import CATALOG
 from stopgrad.runs.build import DataFacts, build_learner
 from stopgrad.training.optimizer import build_optimizer
-from stopgrad.training.state import OnlineProbe, TrainState
+from stopgrad.training.state import TrainState
 from stopgrad.training.trainer import Trainer
 
 from .methods import BY_PART

@@ -10,6 +10,7 @@ from stopgrad._utils.progress import display, warn
 from stopgrad.config.schema import facts_of
 from stopgrad.data.sample import ViewSample
 from stopgrad.diagnostics.monitor import Monitor
+from stopgrad.evaluation.online_probe import OnlineProbe
 from stopgrad.networks._given import MODULE
 from stopgrad.networks.depthwise import speed_up_depthwise
 from stopgrad.runs.build import uses_channels_last
@@ -31,7 +32,7 @@ from stopgrad.training.progress import Progress
 from stopgrad.training.recovery import rescuable
 from stopgrad.training.session import Session
 from stopgrad.training.side_by_side import SideBySide, TwoThreads, runs_side_by_side
-from stopgrad.training.state import OnlineProbe, TrainState
+from stopgrad.training.state import TrainState
 from stopgrad.training.teacher import Teaching, fill_teacher
 from stopgrad.training.trainer import Trainer
 from stopgrad.training.validation import evaluator
@@ -124,16 +125,10 @@ def _state(session: Session, each: Callable[..., Any] = map) -> TrainState:
     probe = probe_optimizer = None
     if session.facts.classes is not None:
         lr = settings.evaluation.online_lr
-        bare = OnlineProbe(session.learner.encoder.width, len(session.facts.classes), standardise=lr is None)
+        bare = OnlineProbe(session.learner.encoder.width, len(session.facts.classes), lr)
         join_batch_norm(bare, fabric)
         fabric.to_device(bare)
-        fused = fabric.device.type in ("cpu", "cuda")
-        own: torch.optim.Optimizer
-        if lr is None:
-            own = torch.optim.AdamW(bare.parameters(), lr=1e-3, weight_decay=0, fused=fused)
-        else:
-            own = torch.optim.SGD(bare.parameters(), lr=lr, momentum=0.9)
-        probe, probe_optimizer = fabric.setup(bare, own)
+        probe, probe_optimizer = fabric.setup(bare, bare.optimizer)
     for module in (learner, probe):
         settle_buckets(module)
     scaler = getattr(fabric.strategy.precision, "scaler", None)

@@ -5,40 +5,15 @@ from dataclasses import dataclass, field
 from typing import Any, cast
 
 import torch
-from torch import Tensor, nn
+from torch import Tensor
 
 from stopgrad.diagnostics.spread import has_float64
+from stopgrad.evaluation.online_probe import OnlineProbe
 from stopgrad.methods.method import Learner
 from stopgrad.runs.fabric import FabricModule
 from stopgrad.stored.checkpoint import Checkpoint, restore_weights
 from stopgrad.training.length import Length
 from stopgrad.training.plateau import Plateau
-
-
-class OnlineProbe(nn.Module):
-    """A linear classifier of detached features, trained beside the encoder without affecting it.
-
-    Its accuracy on validation images is a running estimate of the accuracy of a linear probe. It lags behind
-    the encoder, so report the linear probe at the end of the run instead.
-    """
-
-    def __init__(self, width: int, classes: int, standardise: bool = True):
-        super().__init__()
-        first = nn.BatchNorm1d(width, affine=False) if standardise else nn.Identity()
-        self.layers = nn.Sequential(first, nn.Linear(width, classes))
-
-    def forward(self, h: Tensor) -> Tensor:
-        """Return class scores (B, K) for features (B, Dh)."""
-        return self.layers(h)
-
-    @torch.no_grad()
-    def accuracy(self, h: Tensor, labels: Tensor) -> float:
-        """Share of features (N, Dh) whose highest score is their label (N,)."""
-        device = next(self.parameters()).device
-        was, _ = self.training, self.eval()
-        right = self(h.to(device)).argmax(dim=1).cpu() == labels.cpu()
-        self.train(was)
-        return float(right.double().mean())
 
 
 @dataclass

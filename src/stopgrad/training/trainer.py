@@ -26,6 +26,7 @@ from stopgrad.diagnostics.diagnosis import COLLAPSES, Diagnosis, Reading
 from stopgrad.diagnostics.monitor import Monitor
 from stopgrad.diagnostics.submodules import mode
 from stopgrad.errors import UsageError
+from stopgrad.evaluation import online_probe
 from stopgrad.methods.method import Nodes, SiameseLearner
 from stopgrad.methods.precision import threads_of_an_operation
 from stopgrad.runs.build import DataFacts
@@ -390,14 +391,7 @@ class Trainer:
             return
         if (peak := self.settings.evaluation.online_lr) is not None:
             state.probe_optimizer.param_groups[0]["lr"] = peak * factor
-        joint = torch.cat([h.float() for h in nodes.h])
-        scores = state.probe(joint)
-        # divided by all images, since the batch of a process may have no label at all
-        truth = labels.repeat(len(nodes.h))
-        total = torch.nn.functional.cross_entropy(scores, truth, ignore_index=-1, reduction="sum")
-        self.fabric.backward(total / len(truth))
-        state.probe_optimizer.step()
-        state.probe_optimizer.zero_grad(set_to_none=True)
+        online_probe.train_step(state.probe, state.probe_optimizer, nodes.h, labels, self.fabric.backward)
 
     def _write_step_row(self, nodes: Nodes, reading: Reading, lr: float) -> None:
         self._check_finite()

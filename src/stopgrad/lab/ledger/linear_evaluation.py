@@ -19,11 +19,11 @@ from stopgrad.data.batches import Batches
 from stopgrad.data.sources import Part, load_dataset
 from stopgrad.data.views import Views
 from stopgrad.evaluation.linear import linear_probe
+from stopgrad.evaluation.online_probe import OnlineProbe
 from stopgrad.lab.ledger.protocols import Protocol
 from stopgrad.runs.loading import LoadedRun, load_run
 from stopgrad.stored.checkpoint import load_checkpoint, load_tensors, save_tensors
 from stopgrad.stored.formats import CHECKPOINT
-from stopgrad.training.state import OnlineProbe
 
 SAVED = "linear.pt"
 """File in the run with the classifier after its last finished epoch."""
@@ -48,7 +48,7 @@ def evaluate(protocol: Protocol, settings: RunSettings, folder: Path) -> Accurac
     run, data = load_run(folder, settings.device), load_dataset(settings.fitted_data)
     classes, test = len(data.classes or ()), _embedded(run, data.test)
     if protocol.fit == "online":
-        probe = OnlineProbe(run.encoder.width, classes, standardise=settings.evaluation.online_lr is None)
+        probe = OnlineProbe(run.encoder.width, classes, settings.evaluation.online_lr)
         probe.load_state_dict(load_checkpoint(run.folder.checkpoint)["probe"] or {})
         return accuracy(probe.eval(), test)
     if protocol.fit == "lbfgs":
