@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from stopgrad.diagnostics.monitor import Monitor
     from stopgrad.diagnostics.preflight import preflight
     from stopgrad.diagnostics.unlabelled import quality
+    from stopgrad.evaluation.online_probe import OnlineProbe
     from stopgrad.explorer.serve import label
     from stopgrad.jobs import adapt, embed, export, finetune, load_encoder, pretrain, probe, refit
     from stopgrad.jobs._adapter import Adapter
@@ -23,7 +24,14 @@ if TYPE_CHECKING:
     from stopgrad.jobs.labelling.suggest import suggest
     from stopgrad.jobs.searching import search
     from stopgrad.methods.distances import cosine, euclidean, squared_l2
-    from stopgrad.methods.losses import byol_loss, byol_prime_loss, decomposed_loss, isoloss, raft_loss
+    from stopgrad.methods.losses import (
+        byol_loss,
+        byol_prime_loss,
+        decomposed_loss,
+        isoloss,
+        raft_loss,
+        sigreg_loss,
+    )
     from stopgrad.methods.method import Method
     from stopgrad.methods.predictors import DirectPred
     from stopgrad.methods.predictors.fixed_point import PairMoments, solve
@@ -42,6 +50,7 @@ __all__ = [
     "Images",
     "Method",
     "Monitor",
+    "OnlineProbe",
     "PairMoments",
     "Regressor",
     "adapt",
@@ -67,6 +76,7 @@ __all__ = [
     "raft_loss",
     "refit",
     "search",
+    "sigreg_loss",
     "solve",
     "squared_l2",
     "suggest",
@@ -105,6 +115,8 @@ _HOME = {
     "decomposed_loss": "stopgrad.methods.losses",
     "isoloss": "stopgrad.methods.losses",
     "raft_loss": "stopgrad.methods.losses",
+    "sigreg_loss": "stopgrad.methods.losses",
+    "OnlineProbe": "stopgrad.evaluation.online_probe",
     "cosine": "stopgrad.methods.distances",
     "squared_l2": "stopgrad.methods.distances",
     "euclidean": "stopgrad.methods.distances",

@@ -19,7 +19,8 @@ def modules(method):
     if isinstance(method, Supervised):
         return {"supervised"}
     inverse = {"inverse"} if "inv(" in repr(method.pairing) else set()
-    return {type(method.target).__name__, type(method.predictor).__name__, *inverse}
+    steps = {"steps"} if method.distance.kind == "sigreg" else set()
+    return {type(method.target).__name__, type(method.predictor).__name__, *inverse, *steps}
 
 
 def first_with_each(of):

@@ -22,7 +22,7 @@ STEP, RUN = 1e-9, 1e-6
 """How near step 1 and the whole run must be."""
 FEW = ["byol", "directpred", "simclr", "supervised"]
 """For four processes: a moving target, a correlation and a loss of the joint batch, labels."""
-REST = [name for name in NEW if name not in FEW] + ["isoloss*3", "raft*4", "simclr*3"]
+REST = [name for name in NEW if name not in FEW] + ["isoloss*3", "raft*4", "sigreg*3"]
 """For two."""
 
 

@@ -49,7 +49,7 @@ def plain(method="byol-lp", **changes):
 BEYOND = {
     "distance": {
         "triplet", "infonce", "simple-contrastive", "decorrelation", "naive-l2-bn", "simclr", "barlow-twins",
-        "vicreg", "wmse", "dino-centering",
+        "vicreg", "wmse", "sigreg", "dino-centering",
     },
     "gradient": {
         "tan-byol-lp", "tan-byol-prime-lp", "tan-raft-lp", "simsiam-oe", "simsiam-re", "simsiam-no-extra",

@@ -16,7 +16,7 @@ from stopgrad.theory.flow.model import Flow
 from stopgrad.theory.sgd import learner_of, optimizer_of
 
 FIVE = ["byol", "simsiam", "directpred", "isoloss", "raft"]
-OF_PAIRS = [name for name in CATALOG if name not in ("supervised", "simsiam-eoa")]
+OF_PAIRS = [name for name in CATALOG if name not in ("supervised", "simsiam-eoa", "sigreg")]
 
 
 def normal(*shape, seed=0):
@@ -36,7 +36,7 @@ def test_the_loss_is_the_mean_of_that_of_two_views_over_all_pairs(name):
     assert_same(method.loss(*nodes, *networks), torch.stack(of_two).mean(), nodes)
 
 
-@pytest.mark.parametrize("name", [*FIVE, "isoloss-euclidean", "dino-centering", "tan-raft-lp"])
+@pytest.mark.parametrize("name", [*FIVE, "isoloss-euclidean", "dino-centering", "tan-raft-lp", "sigreg"])
 def test_the_cost_is_linear_in_the_views(name):
     def kept(views):
         sizes, nodes = [], normal(3, views, 8, 3).requires_grad_()

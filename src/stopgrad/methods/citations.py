@@ -108,6 +108,13 @@ BIBTEX: dict[str, str] = {
   booktitle = {International Conference on Learning Representations},
   year      = {2015},
 }""",
+    "balestriero2025lejepa": """@misc{balestriero2025lejepa,
+  title         = {{LeJEPA}: Provable and Scalable Self-Supervised Learning Without the Heuristics},
+  author        = {Balestriero, Randall and LeCun, Yann},
+  year          = {2025},
+  eprint        = {2511.08544},
+  archivePrefix = {arXiv},
+}""",
     "caron2021dino": """@inproceedings{caron2021dino,
   title     = {Emerging Properties in Self-Supervised Vision Transformers},
   author    = {Caron, Mathilde and Touvron, Hugo and Misra, Ishan and J{\\'e}gou, Herv{\\'e} and

@@ -60,6 +60,9 @@ OF_KIND = {
     "wmse": "Whitened vectors cannot collapse, because their covariance is the identity matrix. A batch must "
     "have more images than the vectors have dimensions, better several times as many (Ermolov et al. 2021, "
     "section 3).",
+    "sigreg": "Vectors are far from Gaussian along any direction in which they have no variance, so the "
+    "Epps-Pulley term works against a complete and a dimensional collapse. No stop-gradient, predictor or "
+    "moving average is needed (Balestriero and LeCun 2025, sections 4 and 5).",
     "standardised": "Batch normalisation directly before the squared distance removes the part that all "
     "l2-normalised vectors have in common. Before the l2 normalisation, it would not do so (Zhang et al. "
     "2022, section 4).",

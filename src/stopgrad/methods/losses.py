@@ -17,10 +17,10 @@ from collections.abc import Sequence
 from torch import Tensor
 
 from stopgrad.errors import UsageError
-from stopgrad.methods.distances import Distance
+from stopgrad.methods.distances import Distance, SigReg
 from stopgrad.methods.gradient import Decomposed, StraightThrough
 from stopgrad.methods.method import Method
-from stopgrad.methods.pairing import raft_pairs
+from stopgrad.methods.pairing import Pair, raft_pairs
 
 PerView = Sequence[Tensor]
 """One tensor (B, D) for each view."""
@@ -222,6 +222,40 @@ def decomposed_loss(
     """
     p, t = _nodes("decomposed_loss", "pt", p1, p2, t1, t2)
     return Method(gradient=Decomposed(center=center, residual=residual)).loss(p, p, t)
+
+
+def sigreg_loss(z: PerView, step: int, weight: float = 0.05, directions: int = 256) -> Tensor:
+    """LeJEPA: pulls the views together, and keeps the projections near a standard Gaussian by SIGReg.
+
+    It needs no predictor, no target and no stop-gradient. Under ``torch.distributed`` it is the loss of the
+    joint batch, so all ranks must call it, with the same ``step`` and batch size.
+
+    Source: Balestriero and LeCun 2025, Algorithms 1 and 2; see `stopgrad.methods.distances.SigReg`.
+
+    Args:
+        z: the projections (B, D) of two or more views.
+        step: number of the training step. It seeds the random directions, which should differ in each step.
+        weight: share of SIGReg in the loss, from 0 to 1.
+        directions: number of random directions.
+
+    Returns:
+        A scalar >= 0. SIGReg itself is about 1 for Gaussian projections, and 0.4 B if all are zero.
+
+    Raises:
+        UsageError: if ``z`` is not a list of two or more matrices of one shape.
+        pydantic.ValidationError: for a number outside its range.
+
+    Examples:
+        >>> import torch
+        >>> gaussian, collapsed = torch.randn(256, 8), torch.zeros(256, 8)
+        >>> bool(sigreg_loss([gaussian, gaussian], step=0) < sigreg_loss([collapsed, collapsed], step=0))
+        True
+    """
+    if isinstance(z, Tensor):
+        raise UsageError("sigreg_loss: give a list of the views' projections, sigreg_loss([z1, z2], step)")
+    (z,) = _nodes("sigreg_loss", "z", z)
+    distance = SigReg(weight=weight, directions=directions, seed=step)
+    return Method(pairing=(Pair(query="z1", key="z2", weight=1),), distance=distance).loss(z, z, z)
 
 
 def _nodes(name: str, letters: str, *given: Tensor | PerView | None) -> list[PerView]:

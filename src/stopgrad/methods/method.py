@@ -19,7 +19,7 @@ from torch.func import functional_call
 
 from stopgrad._utils.frozen import Frozen
 from stopgrad._utils.ranks import all_gather_with_grad
-from stopgrad.methods.distances import Cosine, DistanceSettings
+from stopgrad.methods.distances import Cosine, DistanceSettings, SigReg
 from stopgrad.methods.expectations import expectations
 from stopgrad.methods.gradient import Decomposed, Exact, GradientSettings, Tangential
 from stopgrad.methods.pairing import CROSS_VIEW, Node, Pair, as_sum
@@ -311,6 +311,18 @@ class _Values(dict[Node, Tensor]):
         return self[node]
 
 
+class _Steps(nn.Module):
+    """The number of finished steps. It is saved with the weights, and stays on the CPU."""
+
+    count = 0
+
+    def get_extra_state(self) -> Tensor:
+        return torch.tensor(self.count)
+
+    def set_extra_state(self, state: Tensor) -> None:
+        self.count = int(state)
+
+
 class SiameseLearner(Learner):
     """An encoder, projector and predictor for all views, with a target network that may be the same one."""
 
@@ -331,6 +343,7 @@ class SiameseLearner(Learner):
         self.target = method.target.build(self.online, projector.out, images, teacher)
         extra = method.teacher
         self.teacher = None if extra is None else extra.build_loss(encoder.width, teacher)
+        self.steps = _Steps() if isinstance(method.distance, SigReg) else None
 
     @property
     def online(self) -> nn.Sequential:
@@ -362,7 +375,10 @@ class SiameseLearner(Learner):
         if isinstance(self.predictor, Predictor):  # a user may have put any module in its place
             p = self.predictor.join(z, p)
         t = self.target.join(t, indices)
-        loss = self.method.loss(z, p, t, self.predictor, self.inverse)
+        method = self.method
+        if isinstance(method.distance, SigReg) and self.steps is not None:  # new directions in each step
+            method = method.but(distance=method.distance.but(seed=method.distance.seed + self.steps.count))
+        loss = method.loss(z, p, t, self.predictor, self.inverse)
         if self.teacher is not None:
             loss = loss + self.teacher(h, taught, indices)
         return Nodes(loss, h, z, p, t, indices)
@@ -377,6 +393,8 @@ class SiameseLearner(Learner):
         self.target.after_step(self.online, t, nodes.indices, progress)
         if self.teacher is not None:
             self.teacher.after_step(progress)
+        if self.steps is not None:
+            self.steps.count += 1
 
 
 class Supervised(Frozen):

@@ -3,6 +3,7 @@
 Legend: q, k rows as lists of floats, row i of both from image i.
 """
 
+import cmath
 import math
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -25,6 +26,7 @@ from stopgrad.methods.distances import (
     Euclidean,
     InfoNce,
     NtXent,
+    SigReg,
     SimpleContrastive,
     SquaredL2,
     StandardisedMse,
@@ -178,6 +180,20 @@ def loop_standardised(q, k):
     return pairs(square, q, k) / (2 * width)
 
 
+def loop_sigreg(q, k):
+    def statistic(sample):
+        def error(t):
+            gaussian = math.exp(-t * t / 2)
+            return abs(mean(cmath.exp(1j * t * x) for x in sample) - gaussian) ** 2 * gaussian
+
+        errors = [error(3 * i / 16) for i in range(-16, 17)]
+        return len(sample) * 3 / 16 * (sum(errors) - errors[0])
+
+    directions = SigReg(directions=3).draw(len(q[0])).tolist()
+    tested = mean(statistic([dot(row, a) for row in x]) for x in (q, k) for a in directions)
+    return 0.95 * pairs(square, q, k) / (4 * len(q[0])) + 0.05 * tested
+
+
 def loop_cross_entropy(own, teacher):
     def one(a, b):
         wanted, found = softmax(b, teacher), softmax(a, own)
@@ -222,6 +238,7 @@ ROWS = [
     Row(WhitenedMse(), loop_wmse(12, 1e-4)),
     Row(WhitenedMse(slice=6, eps=0.3), loop_wmse(6, 0.3), permutes=False),
     Row(StandardisedMse(), loop_standardised),
+    Row(SigReg(directions=3), loop_sigreg),
 ]  # fmt: skip
 
 every = pytest.mark.parametrize("row", ROWS, ids=str)

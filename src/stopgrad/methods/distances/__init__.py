@@ -23,6 +23,7 @@ from stopgrad.methods.distances.redundancy import (
     VicReg,
     WhitenedMse,
 )
+from stopgrad.methods.distances.sigreg import SigReg
 
 AnyDistance = (
     Cosine
@@ -38,6 +39,7 @@ AnyDistance = (
     | VicReg
     | WhitenedMse
     | StandardisedMse
+    | SigReg
 )
 
 DistanceSettings = Annotated[AnyDistance, Field(discriminator="kind"), BeforeValidator(named)]
@@ -48,6 +50,6 @@ DISTANCES: dict[str, type[Distance]] = {
 
 __all__ = [
     "DISTANCES", "BarlowTwins", "Cosine", "CrossEntropy", "Decorrelation", "Distance", "DistanceSettings",
-    "Euclidean", "InfoNce", "NtXent", "SimpleContrastive", "SquaredL2", "StandardisedMse", "Triplet",
-    "VicReg", "WhitenedMse", "cosine", "euclidean", "squared_l2",
+    "Euclidean", "InfoNce", "NtXent", "SigReg", "SimpleContrastive", "SquaredL2", "StandardisedMse",
+    "Triplet", "VicReg", "WhitenedMse", "cosine", "euclidean", "squared_l2",
 ]  # fmt: skip

@@ -1,0 +1,76 @@
+"""SIGReg, the loss of LeJEPA: it brings the views together, and their distribution near a standard Gaussian.
+
+Legend: B is the batch size, D the width, V the number of views, M the number of directions.
+"""
+
+from typing import ClassVar, Literal
+
+import torch
+from pydantic import Field
+from torch import Tensor
+
+from stopgrad._utils.devices import send
+from stopgrad.diagnostics import unit
+from stopgrad.methods.distances.distance import BatchLoss
+from stopgrad.methods.distances.pairwise import euclidean_across
+from stopgrad.methods.precision import at_least_float32, full_precision
+
+
+class SigReg(BatchLoss):
+    """Brings the views together, and makes the vectors of a batch look Gaussian along random directions.
+
+    The loss is (1 - weight) times the squared distance of a view from the mean of its image's views, divided
+    by D, plus weight times the Epps-Pulley statistic, as a mean over views and directions. It is >= 0. With V
+    views, the first term is (V - 1) / 2V times the squared distance of two views, not always a quarter.
+
+    Source: Balestriero and LeCun 2025 (LeJEPA), Algorithms 1 and 2, with global views only. Algorithm 1 has
+    17 points from -5 to 5. We follow the authors' minimal example, which has them from 0 to 3.
+    """
+
+    kind: Literal["sigreg"] = "sigreg"
+    normalises: ClassVar[bool] = False
+    weight: float = Field(0.05, ge=0, le=1)
+    """Share of the term that keeps the vectors Gaussian, the paper's lambda. The term grows with the batch
+    size."""
+    directions: int = Field(256, ge=1, le=65536)
+    """Number of random directions along which the vectors are tested in a step."""
+    limit: float = Field(3.0, gt=0)
+    """Highest frequency at which the characteristic functions are compared."""
+    points: int = Field(17, ge=2, le=1024)
+    """Number of frequencies from 0 to the limit."""
+    seed: int = Field(0, ge=0, lt=2**63)
+    """Seed of the directions. A training adds the number of its step."""
+
+    def of_rows(self, query: Tensor, key: Tensor) -> Tensor:
+        views = torch.stack([query, key])
+        return self.across(views, views)
+
+    def across(self, queries: Tensor, keys: Tensor) -> Tensor:
+        views, _, width = queries.shape
+        with full_precision(queries.device):
+            from_mean = (views - 1) / (views * width) * euclidean_across(queries, keys)
+            tested = at_least_float32(queries if keys is queries else torch.cat([queries, keys]))
+            along = tested @ send(self.draw(width), tested.device, tested.dtype).T
+            return (1 - self.weight) * from_mean + self.weight * self.epps_pulley(along).mean()
+
+    def draw(self, width: int) -> Tensor:
+        """Return the directions (M, D), of length 1. They are the same on every device and rank."""
+        generator = torch.Generator().manual_seed(self.seed)
+        return unit(torch.randn(self.directions, width, generator=generator, device="cpu"))
+
+    def epps_pulley(self, x: Tensor) -> Tensor:
+        """Return how far each column of ``x`` (..., B, M) is from a sample of N(0, 1), as (..., M).
+
+        It is B times the integral of |mean_b exp(i t x_b) - g(t)|^2 g(t) over t, where g(t) = exp(-t^2 / 2)
+        is the characteristic function of N(0, 1). The integrand is even, so only t >= 0 is computed.
+        """
+        t = torch.linspace(0, self.limit, self.points, dtype=x.dtype, device=x.device)
+        gaussian, angles = torch.exp(-t.square() / 2), x.unsqueeze(-1) * t
+        error = (angles.cos().mean(dim=-3) - gaussian).square() + angles.sin().mean(dim=-3).square()
+        return 2 * x.shape[-2] * torch.trapezoid(error * gaussian, t)
+
+    def formula(self) -> str:
+        return (
+            f"d(q, k) = {1 - self.weight:g} ||q - k||^2 / 4D + {self.weight:g} (e(q) + e(k)) / 2, e the "
+            f"batch's Epps-Pulley statistic against N(0, 1), mean over {self.directions} random directions"
+        )
