@@ -49,7 +49,13 @@ NEVER = {
 # A data set has labels, and the readers of labels open its files. No two of their modules import each other.
 PARTNERS = {"data", "labels"}
 # A migration counts as a part of the unit whose files it converts. Only that of pickles is at the bottom.
-MIGRATIONS = {"paths": "runs"}
+MIGRATIONS = {
+    **dict.fromkeys(("checkpoints", "exports", "metrics", "settings"), "stored"),
+    "vectors": "embedding",
+    "outputs": "jobs",
+    "trials": "lab",
+    "paths": "runs",
+}
 
 LEVEL = {unit: level for level, row in enumerate(LAYERS) for unit in row}
 UNITS = {path.stem for path in PACKAGE.iterdir() if path.suffix == ".py" or (path / "__init__.py").exists()}

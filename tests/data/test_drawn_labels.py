@@ -12,7 +12,7 @@ from rasterio import warp
 from rasterio.crs import CRS
 
 from stopgrad.jobs.classifying._geo_files import write_layers
-from stopgrad.stored.settings import migrate_settings
+from stopgrad.migrations.settings import migrate_settings
 
 from .test_ground import NORTH_UP, UTM, geotiff, layer, letters, noise, notes, on_map, strip, text, tiles
 

@@ -4,10 +4,10 @@ import json
 from pathlib import Path
 
 from stopgrad.lab.ledger import runner, schema
-from stopgrad.lab.ledger.migrations import MOVED, upgraded
 from stopgrad.lab.ledger.rows import read_row
 from stopgrad.lab.ledger.store import TrialStore
 from stopgrad.lab.papers import EXPERIMENTS
+from stopgrad.migrations.trials import MOVED, upgraded
 
 FIRST = TrialStore(Path(__file__).parent / "first_release")
 

@@ -14,10 +14,10 @@ from stopgrad.config.resolve import resolve
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.published import Published, published_start
 from stopgrad.exports import export_encoder
+from stopgrad.migrations.settings import migrate_settings
 from stopgrad.networks.encoders import build_encoder
 from stopgrad.runs.build import DataFacts, build_learner
 from stopgrad.starting_weights import read_start
-from stopgrad.stored.settings import migrate_settings
 from stopgrad.training.teacher import fill_teacher
 
 from ..jobs.savings import adapt_briefly, leave_out_the_report

@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 from stopgrad.data.sources import IMAGENET_MEAN, DataSettings, load_dataset
-from stopgrad.stored.settings import migrate_settings
+from stopgrad.migrations.settings import migrate_settings
 
 
 def loaded(version, **data):

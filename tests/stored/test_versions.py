@@ -15,10 +15,10 @@ from stopgrad.config.parse import read_yaml
 from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import validate
 from stopgrad.errors import UsageError
+from stopgrad.migrations.settings import migrate_settings, version_of
 from stopgrad.stored import formats
 from stopgrad.stored.checkpoint import load_checkpoint
 from stopgrad.stored.run import Run, RunFolder
-from stopgrad.stored.settings import migrate_settings, version_of
 from stopgrad.training.rescue import read_rescues, write_rescues
 
 from ..data.few_digits import few_held_out

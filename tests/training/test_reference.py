@@ -10,10 +10,11 @@ from stopgrad.config.reference import groups, page
 from stopgrad.config.resolve import resolve
 from stopgrad.errors import UsageError
 from stopgrad.methods.catalog import CATALOG
+from stopgrad.migrations.settings import ONLY_FOR_OLD_RUNS
 
 ALL = [(group, setting) for group in groups() for setting in group.settings]
 EXPLAINED = {setting.path for _, setting in ALL} | {f"{group.path}.kind" for group, _ in ALL}
-EXPLAINED |= {f"{group.path}.kind" for group in groups() if group.kind}
+EXPLAINED |= {f"{group.path}.kind" for group in groups() if group.kind} | ONLY_FOR_OLD_RUNS
 
 
 def paths(value, path=""):
@@ -58,12 +59,22 @@ def test_defaults_are_as_said():
 
 def test_the_settings_of_adapt_are_explained_with_their_own_defaults():
     top, sources, *_ = groups("adapt")
-    assert [setting.path for setting in top.settings] == list(AdaptSettings.model_fields)
+    assert [setting.path for setting in top.settings] == [
+        name for name in AdaptSettings.model_fields if name not in ONLY_FOR_OLD_RUNS
+    ]
     assert (sources.settings[0].path, sources.settings[0].default) == ("sources[].weights", "needed")
     for setting in top.settings:
         assert setting.says.endswith(".")
         if setting.default:
             assert validate_adapt(assignment(f"{setting.path}={setting.default}")) == AdaptSettings()
+
+
+def test_settings_that_only_old_runs_need_are_left_out_but_accepted():
+    listed = [setting for group in (*groups(), *groups("adapt")) for setting in group.settings]
+    assert not [
+        one.path for one in listed if one.path in ONLY_FOR_OLD_RUNS or "legacy" in one.values + one.says
+    ]
+    assert validate_adapt({"rule": 2, "data": {"rules": 3}}).data.rules == 3
 
 
 def test_a_part_a_single_one_and_none():

@@ -34,8 +34,7 @@ class Resize(Frozen):
     of the training do not depend on this."""
 
     interpolation: Literal["bilinear", "bicubic", "legacy"] = "bilinear"
-    """How the new pixels are computed. Runs of version 0.1 keep legacy: bilinear without rounding, and small
-    images are not enlarged for the crop."""
+    """How the new pixels are computed."""
     crop: float = Field(1.0, ge=0.5, le=1)
     """Share of the shorter side that is kept, in the middle of the image. timm calls it crop_pct. It
     applies only if fit is crop."""

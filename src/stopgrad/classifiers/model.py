@@ -13,6 +13,7 @@ from torch.nn.functional import normalize
 from stopgrad.classifiers.calibration import tested_by_curve
 from stopgrad.classifiers.ridge import Solution
 from stopgrad.classifiers.space import ATTACHED, LOCAL, Space, attachment, closeness
+from stopgrad.migrations.pickles import completed
 
 BATCH = 2048
 
@@ -52,9 +53,7 @@ class Model(nn.Module):
         self.tested = tested_by_curve(self.calibration, len(classes)) if tested is None else tested
 
     def __setstate__(self, state: dict[str, Any]) -> None:
-        super().__setstate__(state)
-        if "tested" not in state:
-            self.tested = tested_by_curve(self.calibration, len(self.classes))
+        super().__setstate__(completed("Model", state))
 
     @classmethod
     def of(

@@ -8,7 +8,7 @@ from typing import Any
 from stopgrad._utils.frozen import named
 from stopgrad._utils.yaml_files import MOST_DEPTH, parse_yaml, read_mapping
 from stopgrad.errors import UsageError, local_input
-from stopgrad.stored.settings import migrate_settings
+from stopgrad.migrations.settings import migrate_settings
 
 NAMED = {"target", "predictor", "gradient", "distance"}
 """Axes that also accept a plain name, which selects that kind with its default settings."""

@@ -23,6 +23,7 @@ from stopgrad.config.schema import OPTIONS, RunSettings
 from stopgrad.data.sources import Survey
 from stopgrad.errors import unknown
 from stopgrad.methods.catalog import CATALOG
+from stopgrad.migrations.settings import OLD_INTERPOLATION, ONLY_FOR_OLD_RUNS
 
 BOUNDS = {"ge": "at least", "gt": "above", "le": "at most", "lt": "below"}
 NAMES = {str: "text", int: "whole number", float: "number", bool: "true or false", Path: "path"}
@@ -119,12 +120,14 @@ def _of_adapt() -> list[Group]:
 
 
 def _groups(path: str, model: type[BaseModel], kind: str = "", recipes: bool = True) -> Iterator[Group]:
+    prefix = f"{path}." if path else ""
     fields = {
         name: field
         for name, field in model.model_fields.items()
-        if not field.exclude and (not kind or name != tag_field(model))
+        if not field.exclude
+        and prefix + name not in ONLY_FOR_OLD_RUNS
+        and (not kind or name != tag_field(model))
     }
-    prefix = f"{path}." if path else ""
     settings = tuple(_setting(f"{prefix}{name}", field, recipes) for name, field in fields.items())
     says = " ".join((model.__doc__ or "").partition("\n\n")[0].split())  # the first paragraph
     yield Group(path, kind, says, settings)
@@ -185,7 +188,7 @@ def _values(kind: Any) -> str:
         what = f"settings of a kind: {', '.join(kinds)}" if len(kinds) > 1 else "settings"
         return ("text, or " if str in inner else "") + ("list of " if _is_list(kind) else "") + what
     if origin is Literal:
-        return ", ".join(map(_yaml, inner))
+        return ", ".join(_yaml(one) for one in inner if one != OLD_INTERPOLATION)
     if origin is tuple:
         return f"list of: {_values(inner[0])}" if Ellipsis in inner else f"[{', '.join(map(_values, inner))}]"
     if inner:

@@ -24,11 +24,11 @@ from stopgrad.methods.pairing import Pair
 from stopgrad.methods.predictors import PredictorSettings
 from stopgrad.methods.self_training import SelfTraining
 from stopgrad.methods.target import Ema, ExtraTeacher, Target, Teacher
+from stopgrad.migrations.settings import migrate_settings
 from stopgrad.networks.encoders import EncoderSettings
 from stopgrad.networks.heads import ProjectorSettings
 from stopgrad.networks.stages import STAGES, check_frozen
 from stopgrad.stored.formats import KEY, SETTINGS
-from stopgrad.stored.settings import migrate_settings
 
 AXES = ("target", "predictor", "gradient", "pairing", "distance")
 OPTIONS = (*AXES, "teacher")

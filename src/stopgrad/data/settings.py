@@ -136,7 +136,7 @@ class DataSettings(Reading):
     scenes, or a code such as EPSG:4326. null takes it from the file, or else from where they lie."""
     label_boxes: bool = True
     """With width and height, x and y of a table are a box. With false they are a point, and a table that
-    gives each scene one label has no other positions, as in tiled runs of settings format 4."""
+    gives each scene one label has no other positions."""
     label_layer: str | None = None
     """The layer with the labels, if a GeoPackage has several."""
     batch: str | None = None

@@ -21,10 +21,11 @@ from stopgrad.data.files.caches.file_checks import Ints
 from stopgrad.data.files.receipts import NOT_OURS, VECTORS, Receipt
 from stopgrad.data.files.storage import Place, Url
 from stopgrad.embedding.cache import VectorCache
-from stopgrad.embedding.importer import OldCache, import_output, is_among
+from stopgrad.embedding.importer import import_output, is_among
 from stopgrad.embedding.vector_store import AGAIN, Records, array_bytes
 from stopgrad.errors import FileGone, ReadFailure, UsageError, first_line
 from stopgrad.evaluation.vector_files import Rows, read_ids, write_blocks
+from stopgrad.migrations.vectors import OldCache
 
 log = logging.getLogger(__name__)
 

@@ -15,10 +15,10 @@ from stopgrad.data.files.caches.file_checks import Ints
 from stopgrad.data.sources import Part
 from stopgrad.embedding.cache import USUAL, Options, VectorCache
 from stopgrad.embedding.cheap import CheapHead, with_cheap_encoder
-from stopgrad.embedding.importer import import_run
 from stopgrad.embedding.keys import NO_CONTENT, keys_of
 from stopgrad.embedding.vector_store import VectorStore
 from stopgrad.evaluation.vector_files import rows_at_once
+from stopgrad.migrations.vectors import import_run
 from stopgrad.runs.fabric import Fabric
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.runs.processes import on_first

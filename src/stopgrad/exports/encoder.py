@@ -15,6 +15,7 @@ from stopgrad.data.decoding.formats.raster import Values
 from stopgrad.data.decoding.reading import Reading
 from stopgrad.data.pictures import pixels_of
 from stopgrad.errors import UsageError, first_line
+from stopgrad.migrations.pickles import completed
 from stopgrad.networks._unset import unset_encoder
 from stopgrad.networks.encoders import (
     Encoder,
@@ -41,10 +42,7 @@ class Transform:
         object.__setattr__(self, "reading", self.reading.but(channels=len(self.mean)))
 
     def __setstate__(self, state: dict[str, Any]) -> None:
-        """Restore a pickled transform. That of version 0.2 has no ``reading``."""
-        vars(self).update(state)
-        if "reading" not in state:
-            vars(self)["reading"] = Reading(channels=len(self.mean), decoder=1)
+        vars(self).update(completed("Transform", state))
 
     def __call__(self, picture: "str | Path | Image | Values | Tensor") -> Tensor:
         """Return a picture as a normalised square: float32 (C, S, S).
@@ -78,7 +76,7 @@ class PretrainedEncoder(Encoder):
 
 
 def read_encoder(path: Path, module: nn.Module | None = None) -> PretrainedEncoder:
-    """Load the encoder of a ``safetensors`` or ``timm`` export of this or an earlier version, on the CPU.
+    """Load the encoder of a ``safetensors`` or ``timm`` export, on the CPU.
 
     Args:
         path: ``model.safetensors``, or its folder. No code in the files is run.

@@ -1,7 +1,7 @@
-"""Let `pickle` and `torch.load` find the classes of old pickles that have been moved or renamed since."""
+"""Let `pickle` and `torch.load` load objects whose classes have moved, or have more attributes today."""
 
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from importlib.abc import Loader
 from importlib.machinery import ModuleSpec, PathFinder
 from pkgutil import resolve_name
@@ -20,6 +20,25 @@ MOVED = {
     "stopgrad.data.sources.settings:Opened": "stopgrad.data.settings:Opened",
 }
 """The names that old pickles ask for, and where these are today. The old module may still exist."""
+
+ADDED: dict[str, dict[str, Callable[[dict[str, Any]], Any]]] = {
+    "Transform": {
+        "reading": lambda old: resolve_name("stopgrad.data.decoding.reading:Reading")(
+            channels=len(old["mean"]), decoder=1
+        )
+    },
+    "Model": {
+        "tested": lambda old: resolve_name("stopgrad.classifiers.calibration:tested_by_curve")(
+            old["_buffers"]["calibration"], len(old["classes"])
+        )
+    },
+}
+"""For each class, the attributes that old pickles lack, as functions of those that they have."""
+
+
+def completed(kind: str, state: dict[str, Any]) -> dict[str, Any]:
+    """Return the pickled state of a class of `ADDED` with all of today's attributes."""
+    return {name: make(state) for name, make in ADDED[kind].items() if name not in state} | state
 
 
 class _OldModule(ModuleType):

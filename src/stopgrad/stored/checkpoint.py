@@ -14,9 +14,9 @@ from torch import Tensor, nn
 from stopgrad._utils.devices import reraise_machine_failure
 from stopgrad._utils.files import whole_file
 from stopgrad.errors import UsageError, first_line
+from stopgrad.migrations.checkpoints import migrate_checkpoint
 from stopgrad.stored._weights import load_weights, without_copies
 from stopgrad.stored.formats import CHECKPOINT, KEY, SETTINGS, Format
-from stopgrad.stored.settings import migrate_settings
 
 
 class Checkpoint(TypedDict, total=False):
@@ -73,13 +73,9 @@ def load_checkpoint(path: Path) -> Checkpoint:
     for name, kind in _REQUIRED.items():
         if not isinstance(content.get(name), kind):
             raise UsageError(f"{path}: damaged, or not a checkpoint of stopgrad (it has no {name})")
-    content["settings"] = migrate_settings(content["settings"], path)
     if "weights_crc32" in content:
         content["learner"] = _weights_beside(path, content.pop("weights_crc32"))
-    if version < 4 and "optimizer" in content:  # these entries came without a new version
-        content |= _counters(content)
-        content["learner"] = _with_initial_network(content["learner"])
-    return cast(Checkpoint, content)
+    return cast(Checkpoint, migrate_checkpoint(content, version, path))
 
 
 def restore_weights(module: nn.Module, weights: Mapping[str, Tensor], source: object) -> None:
@@ -128,28 +124,3 @@ def _weights_beside(checkpoint: Path, checksum: object) -> dict[str, Tensor]:
     if zlib.crc32(file.read_bytes()) != checksum:
         raise UsageError(f"{file}: damaged, or not the weights of {checkpoint.name}; copy the run again")
     return {_BODY + key: weight for key, weight in load_weights(file).items()}
-
-
-def _counters(content: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the entries for early stopping, time limits and the doctor. Empty ones mean the defaults."""
-    plateau, quality = content.get("plateau", {}), content.get("quality_before")
-    return {
-        "plateau": {key: plateau[key] for key in ("best", "waited", "ending") if key in plateau},
-        "length": content.get("length", {}),
-        "before": content.get("before", {} if quality is None else {"quality": quality}),
-    }
-
-
-def _with_initial_network(weights: dict[str, Tensor]) -> dict[str, Tensor]:
-    """Give a `MemoryTarget` the frozen network that it lacks, as a copy of the online one.
-
-    It computes the first vector of an image. Earlier versions took that from the online network.
-    """
-    if "target.seen" not in weights or any(key.startswith("target.initial.") for key in weights):
-        return weights
-    return weights | {
-        f"target.initial.{number}.{key.removeprefix(part)}": weight
-        for number, part in enumerate(("encoder.", "projector."))
-        for key, weight in weights.items()
-        if key.startswith(part)
-    }

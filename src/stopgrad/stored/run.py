@@ -18,9 +18,9 @@ from stopgrad.diagnostics.doctor import examine
 from stopgrad.diagnostics.rules import SETTLED_AFTER
 from stopgrad.diagnostics.series import Series, evidence_series
 from stopgrad.errors import UsageError, local_input
+from stopgrad.migrations.metrics import unlogged_facts
+from stopgrad.migrations.settings import migrate_settings
 from stopgrad.stored.formats import KEY, METRICS, SUMMARY, check_npz
-from stopgrad.stored.metrics import unlogged_facts
-from stopgrad.stored.settings import migrate_settings
 from stopgrad.stored.summary import RunSummary
 
 Content = TypeVar("Content")

@@ -8,11 +8,11 @@ from stopgrad.config.layers import section
 from stopgrad.config.parse import merge, read_yaml
 from stopgrad.config.schema import OPTIONS, validate
 from stopgrad.errors import UsageError
+from stopgrad.migrations.settings import ignores_given_weights
 from stopgrad.networks.timm_names import completed
 from stopgrad.runs.images import resumed_data
 from stopgrad.runs.whereabouts import present_settings
 from stopgrad.stored.run import ADAPT, RunFolder
-from stopgrad.stored.settings import FIRST_RESIZE
 from stopgrad.training.rescue import read_rescues
 
 
@@ -33,12 +33,10 @@ def given_settings(
     stored = validate(_of_training(present_settings(folder))).model_dump(mode="json")
     if config is not None:  # the file does not have the changes of a rescue
         stored = read_rescues(folder)[1] or stored
-    given, encoder = _over(stored, given), stored["encoder"]
+    given = _over(stored, given)
     if isinstance(given["data"], Mapping):
         given["data"] = resumed_data(stored["data"], given["data"])
-    # version 0.1 did not store where its first weights came from, and ignored them if it had a checkpoint
-    is_first = encoder["resize"].items() >= FIRST_RESIZE.items()
-    if is_first and encoder["weights"] is None and folder.checkpoint.is_file():
+    if ignores_given_weights(stored) and folder.checkpoint.is_file():
         given["encoder"] = {**section(given, "encoder"), "weights": None}
     return given
 

@@ -12,12 +12,12 @@ from stopgrad.diagnostics.diagnosis import Diagnosis, Fix
 from stopgrad.diagnostics.remedies import changes_of
 from stopgrad.errors import UsageError
 from stopgrad.methods.method import Learner
+from stopgrad.migrations.settings import migrate_settings
 from stopgrad.runs.build import follow_online
 from stopgrad.runs.whereabouts import present_settings
 from stopgrad.stored.checkpoint import Checkpoint
 from stopgrad.stored.formats import KEY, RESCUES, SETTINGS
 from stopgrad.stored.run import RunFolder
-from stopgrad.stored.settings import migrate_settings
 
 MOST = 5
 """Maximum number of rescues in a run; after that it continues without changes."""

@@ -1,7 +1,6 @@
 """Names for tables of classes that the user has not named. Such a table replaces only its earlier version."""
 
 import csv
-import hashlib
 import itertools
 import os
 import re
@@ -25,6 +24,7 @@ from stopgrad.jobs.images import ImageSource
 from stopgrad.labels.record.places import suffix_of
 from stopgrad.labels.record.record import Record
 from stopgrad.labels.tables.sheet import as_text
+from stopgrad.migrations.outputs import is_listed
 
 CLASSES = Path("classes.csv")
 _TOKEN = Path("classes.sha256")
@@ -70,21 +70,16 @@ class OwnTables:
 
     def _is_own(self, table: Path) -> bool:
         origin = Receipt(table).origin()
-        return origin == self._origin(table) if origin else self._is_listed(table)
+        return (
+            origin == self._origin(table)
+            if origin
+            else is_listed(table, self.labels, self._token, self._picture_of)
+        )
 
     def _origin(self, table: Path) -> bytes:
         """Return the token, one of the table's images and the labels' name; nothing if the image is gone."""
         token, picture = self._token.read_bytes().partition(b"\n")[0], self._picture_of(table)
         return picture and b"\n".join([token, picture, os.fsencode(self.labels)])
-
-    def _is_listed(self, table: Path) -> bool:
-        """Whether a table is an own one from release 0.4, which listed these in the token's file."""
-        names = os.fsencode(f"{self.labels}/{table.name}/")
-        digest = hashlib.sha256(names + table.read_bytes()).hexdigest().encode()
-        if digest not in (lines := self._token.read_bytes()):
-            return False
-        picture = self._picture_of(table)
-        return bool(picture) and digest + b" " + picture in lines
 
     def _picture_of(self, table: Path) -> bytes:
         """Hash an image of a table, if it is still there. A folder may be emptied and filled again."""

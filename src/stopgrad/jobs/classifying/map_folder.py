@@ -4,7 +4,6 @@ The `Receipt` of each picture names the table. Only a file whose receipt fits is
 nothing is lost that the user has added, renamed or edited.
 """
 
-import hashlib
 import os
 from collections.abc import Iterable
 from contextlib import suppress
@@ -16,6 +15,7 @@ from stopgrad.data.files.receipts import Receipt
 from stopgrad.data.files.storage import Place, check_replaceable, check_writable
 from stopgrad.data.usual_names import some
 from stopgrad.errors import ReadFailure
+from stopgrad.migrations.outputs import is_marked
 
 TABLES, LAYERS = (".csv", ".parquet"), (".tif", ".tiff", ".geojson")
 """The formats of a result. All of one name share their pictures."""
@@ -71,13 +71,6 @@ class MapFolder:
         return False
 
     def _is_ours(self, name: str) -> bool:
-        return Receipt(self.place / name).origin() == self._origin or self._is_marked(name)
-
-    def _is_marked(self, name: str) -> bool:
-        """Whether a picture is ours from release 0.4, which ended it with a hash of its content and names."""
-        picture, _, mark = (self.place / name).read_bytes().rpartition(b"<!-- stopgrad ")
-        for suffix in (self._table.suffix, *TABLES, *LAYERS):
-            digest = hashlib.sha256(os.fsencode(f"{self._table.stem}{suffix}/{name}") + picture)
-            if mark == f"{digest.hexdigest()} -->\n".encode():
-                return True
-        return False
+        picture = self.place / name
+        names = (f"{self._table.stem}{suffix}/{name}" for suffix in (self._table.suffix, *TABLES, *LAYERS))
+        return Receipt(picture).origin() == self._origin or is_marked(picture.read_bytes(), names)

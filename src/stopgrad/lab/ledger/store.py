@@ -291,7 +291,7 @@ def here() -> dict[str, Any]:
 
 def _identity(path: Path) -> str:
     """Return today's `Trial.identity` of the run with this `SPEC` file."""
-    from stopgrad.lab.ledger.migrations import upgraded  # imports torch
+    from stopgrad.migrations.trials import upgraded  # imports torch
 
     try:
         content = json.loads(path.read_text(encoding="utf-8-sig"))
@@ -304,7 +304,7 @@ def _identity(path: Path) -> str:
 
 def _read(path: Path) -> Record | None:
     """Return the trial in a file, with today's spec; None if neither name nor content is a trial's."""
-    from stopgrad.lab.ledger.migrations import upgraded  # imports torch
+    from stopgrad.migrations.trials import upgraded  # imports torch
 
     try:
         content = json.loads(path.read_bytes().decode("utf-8-sig"))  # quicker than `read_text`

@@ -6,7 +6,8 @@ from typing import Any
 
 from stopgrad.stored.formats import KEY, SETTINGS, unstamped
 
-FIRST_RESIZE = {"interpolation": "legacy", "crop": 0.875}
+OLD_INTERPOLATION = "legacy"
+FIRST_RESIZE = {"interpolation": OLD_INTERPOLATION, "crop": 0.875}
 """How version 1 resized whole images, see `stopgrad._utils.resize.Resize`."""
 
 # The settings that a version added, with the values that do what was done before. Without them, a recipe
@@ -30,6 +31,9 @@ ADDED_TO_TILED: dict[int, dict[str, Any]] = {
     5: {"data": {"most_nodata": 1, "most_glass": 1, "pixel_size": 0, "label_boxes": False}}
 }
 ADDED = {2: ADDED_IN_2, 3: ADDED_IN_3, 4: ADDED_IN_4}
+
+ONLY_FOR_OLD_RUNS = {"rule", "data.rules", "data.decoder", "drop_registers"}
+"""The reference of the settings leaves these out, and `OLD_INTERPOLATION`."""
 
 # Versions 1 and 2 had no number. Unlike a file written by hand, theirs have all of these entries.
 _OF_ALL = {"method", "data", "seed", "device"}
@@ -74,6 +78,12 @@ def migrate_settings(settings: Mapping[str, Any], source: object) -> dict[str, A
         if isinstance(migrated.get("data"), Mapping) and migrated["data"].get("tile"):
             migrated = _completed(migrated, ADDED_TO_TILED.get(version, {}))
     return migrated
+
+
+def ignores_given_weights(settings: Mapping[str, Any]) -> bool:
+    """Whether a run is of version 1, which did not store its first weights, and ignored them on resuming."""
+    encoder = settings["encoder"]
+    return encoder["resize"].items() >= FIRST_RESIZE.items() and encoder["weights"] is None
 
 
 def _completed(settings: Mapping[str, Any], added: Mapping[str, Any]) -> dict[str, Any]:
