@@ -53,6 +53,15 @@ def core(name: str) -> str:
     return "".join(word for word in words(name) if word not in SPLITS and word not in _FILLERS)
 
 
+def names_prediction(name: str) -> bool:
+    """Whether a heading says that a model has filled its column.
+
+    >>> names_prediction("y_pred"), names_prediction("PredictedClass"), names_prediction("predator")
+    (True, True, False)
+    """
+    return not {"pred", "preds", "predicted", "prediction", "predictions"}.isdisjoint(words(name))
+
+
 def composed(name: str) -> str:
     """Return a name with é as one character. macOS may store it as two."""
     return unicodedata.normalize("NFC", name)

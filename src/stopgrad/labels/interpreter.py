@@ -22,7 +22,7 @@ from stopgrad.labels.label_kinds import (
 from stopgrad.labels.shapes.positions import Shape
 from stopgrad.labels.tables.match_files import MISSING
 
-EMPTY = UNLABELLED | {"", "na", "n/a", "#n/a", "<na>", "nan", "null", "\\n", "?", "-", "–", "—"}
+EMPTY = UNLABELLED | {"", "na", "n/a", "#n/a", "<na>", "nan", "null", "\\n", "?", "-", "–", "—", "{}", "[]"}
 """Cells that stand for no value. "none" and "unknown" are often classes."""
 FEW_LISTS = 0.1
 """Up to this share of the images may have several labels. The labels of the others are then classes."""
@@ -69,6 +69,8 @@ class LabelTable:
         keys: the text by which a row names each image. None are given for rows that name folders.
         shapes: the rows that are places in a scene, by their numbers.
         classes: those of `Rows`. If all labels are such classes, they stay as they are.
+        lineages: those of `Export`.
+        is_of_tool: whether a labelling tool has written it. Then no subfolder stands in for its labels.
     """
 
     columns: dict[str, dict[int, str]] = field(default_factory=dict)
@@ -80,6 +82,8 @@ class LabelTable:
     keys: dict[int, str] = field(default_factory=dict)
     shapes: dict[int, Shape] = field(default_factory=dict)
     classes: dict[str, str] = field(default_factory=dict)
+    lineages: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    is_of_tool: bool = False
 
     @property
     def minus_one(self) -> list[int]:

@@ -21,6 +21,7 @@ from stopgrad.labels.folders.folder_layout import (
 )
 from stopgrad.labels.folders.folder_tables import named_table, table_of
 from stopgrad.labels.interpreter import LabelTable
+from stopgrad.labels.tools.ecotaxa import is_table
 from stopgrad.labels.tools.exports import is_found_by_itself
 from stopgrad.labels.tracking.reader import read_by_content
 
@@ -43,6 +44,9 @@ class ImageFolders:
 
 def with_labels(found: Found, folder: ImageFolders, settings: DataSettings) -> Found:
     """Attach labels, groups, splits and batches; `UsageError` if the table or the settings do not fit."""
+    if settings.options.tools and settings.layout == "auto" and any(map(is_table, folder.index.tables)):
+        # EcoTaxa's folders are samples, or categories that may only be predicted
+        folder = replace(folder, layout=replace(folder.layout, label={}, class_notes=[]))
     store, layout, rows = found.store, folder.layout, found.rows["train"].tolist()
 
     def column(of_folder: Mapping[Folder, str]) -> Column:

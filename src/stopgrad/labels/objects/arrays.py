@@ -27,6 +27,8 @@ from stopgrad.labels.label_kinds import names_measurement
 from stopgrad.labels.tables.match_files import MISSING, FileNames
 from stopgrad.labels.tables.spreadsheet import GivenTable, clean
 from stopgrad.labels.tables.table_columns import HEADINGS, heading
+from stopgrad.labels.tools.ecotaxa import STATUS, VALIDATED
+from stopgrad.labels.tools.label_studio import OF_ANNOTATION
 
 LabelsLike: TypeAlias = str | Path | Mapping[Any, Any] | ArrayLike | None
 """The path of a table, a label for each image in their order, labels by id, or a DataFrame."""
@@ -92,6 +94,19 @@ def column_of(table: Any, name: Any, what: str = "labels") -> Cells:
     return Cells(list(map(dict(enumerate(classes)).get, values)), name, classes)
 
 
+def answers_in(table: Any, labels: Cells) -> Cells:
+    """Return a column of labels without the rows that EcoTaxa or Label Studio mark as nobody's answer."""
+    if STATUS in columns_of(table) and labels.title.startswith("object_annotation_"):
+        kept = [text.lower() in VALIDATED for text in column_of(table, STATUS).texts]
+    elif set(OF_ANNOTATION) <= set(columns_of(table)):
+        kept = list(map(bool, column_of(table, OF_ANNOTATION[0]).texts))
+    else:
+        return labels
+    return replace(
+        labels, values=[one if keep else None for one, keep in zip(labels.values, kept, strict=True)]
+    )
+
+
 def class_columns(table: Any) -> list[str]:
     """Return the columns of a Hugging Face data set that have the type ClassLabel."""
     features = table.features.items() if is_a(table, "datasets", "Dataset") else ()
@@ -109,7 +124,8 @@ def by_position(what: str, given: Any, images: Any, ids: Sequence[str], root: Pl
         root: their folder, if they are files.
     """
     if isinstance(given, str):
-        return column_of(images, given, what)
+        cells = column_of(images, given, what)
+        return answers_in(images, cells) if what == "labels" else cells
     given = _as_series(given)
     if shares_index(given, images):
         values = _cells(what, matched(what, given, images))

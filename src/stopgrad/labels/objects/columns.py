@@ -11,7 +11,15 @@ from stopgrad.data.settings import NONE, DataSettings
 from stopgrad.errors import UsageError
 from stopgrad.labels.folders.folder_layout import FEWEST_GROUPS
 from stopgrad.labels.interpreter import Rows, meanings, named_classes
-from stopgrad.labels.objects.arrays import Cell, Cells, cell_of, class_columns, column_of, is_single
+from stopgrad.labels.objects.arrays import (
+    Cell,
+    Cells,
+    answers_in,
+    cell_of,
+    class_columns,
+    column_of,
+    is_single,
+)
 from stopgrad.labels.tables.spreadsheet import LOOKED_AT, clean
 from stopgrad.labels.tables.table_columns import HEADINGS, Columns, find_roles, heading
 
@@ -51,6 +59,8 @@ def cells_in_columns(
     except UsageError as error:
         raise UsageError(f"the table of the images {error}") from error
     found = {role: _column(parts, names[at]) for role, at in columns.places.items()}
+    if "label" in found and len(parts) == 1:
+        found["label"] = answers_in(parts[0], found["label"])
     if columns.marks:
         found["split"] = _marked_splits(parts, names, columns)
     if (

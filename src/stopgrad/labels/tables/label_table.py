@@ -43,7 +43,7 @@ from stopgrad.labels.tables.spreadsheet import (
 )
 from stopgrad.labels.tables.table_columns import Columns, Unusable, find_columns, find_header
 from stopgrad.labels.tables.workbook import read_sheets
-from stopgrad.labels.tools.export import Export
+from stopgrad.labels.tools.export import Export, short_names
 from stopgrad.labels.tools.exports import export_in_rows, read_export
 
 GIVEN = "labels"
@@ -67,7 +67,9 @@ def read_tables(
     names = FileNames(root, paths, owners, tiles)
     reader = _Reader(root, paths, owners or range(len(paths)), names, settings)
     table = reader.of_given(files) if isinstance(files, GivenTable) else reader.of_files(files)
-    for role in ("label", "group", "batch"):
+    if short := short_names(table.lineages):
+        table.columns["label"] = {row: short.get(one, one) for row, one in table.columns["label"].items()}
+    for role in ("group", "batch") if table.is_of_tool else ("label", "group", "batch"):
         if table.columns.get(role) == {}:
             del table.columns[role]
             table.notes.append(f"the table's column of {plural(role)} is empty")
@@ -167,8 +169,10 @@ class _Reader:
 
     def _add_export(self, table: LabelTable, export: Export) -> list[str]:
         settings = self.settings
-        named = settings.but(image=settings.image or export.image, label=settings.label or export.label)
+        named = settings.but(image=settings.image or export.image, label=export.label or settings.label)
         notes = replace(self, settings=named)._add_rows(table, partial(rows_of_records, export.records))
+        table.lineages |= export.lineages
+        table.is_of_tool = True
         return [*export.notes, *notes]
 
     def _add_layer(self, table: LabelTable, file: Place, tiles: Tiles, label: str | None) -> list[str]:

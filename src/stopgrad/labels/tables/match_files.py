@@ -10,6 +10,7 @@ from array import array
 from bisect import bisect_left
 from collections.abc import Iterable, Sequence
 from functools import cache, partial
+from urllib.parse import unquote
 
 import numpy as np
 
@@ -160,7 +161,7 @@ class FileNames:
                 return row, sys.intern("/".join(parts[:start]))
         if uploaded := uploaded_name(name):
             return self._positions(1, _UPLOADED)[as_uploaded(_key(uploaded))], ""
-        return MISSING, ""
+        return (MISSING, "") if unquote(path) == path else self._find(unquote(path))  # a space may be %20
 
     def _ending_in(self, key: str, whole: bool = False) -> int:
         """Return the image whose path ends in ``key``, or is all of it."""

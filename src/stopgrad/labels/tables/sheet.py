@@ -12,6 +12,7 @@ from stopgrad.data.files.storage import Place, exists, is_folder, stamp_of
 from stopgrad.errors import ReadFailure, UsageError
 from stopgrad.labels.tables.spreadsheet import (
     CLASSES,
+    TITLES,
     Row,
     clean,
     is_json,
@@ -20,11 +21,10 @@ from stopgrad.labels.tables.spreadsheet import (
     rows_of,
     separator_of,
 )
-from stopgrad.labels.tables.table_columns import heading
+from stopgrad.labels.tables.table_columns import CONFIDENCES, heading
 from stopgrad.labels.tables.workbook import read_sheets
 
 COLUMNS = ("id", "label", "asked")
-_TITLES = 20  # lines above the headings at most
 OF_MAPS = {".geojson", ".gpkg", ".shp", ".tif", ".tiff"}  # they may be too large to look into
 
 
@@ -146,8 +146,10 @@ def csv_text(rows: Iterable[Sequence[object]], separator: str = ",") -> str:
 
 def _top(lines: Iterable[list[str]]) -> int | None:
     """Return the place of the headings."""
-    for at, cells in enumerate(islice(lines, _TITLES)):
+    for at, cells in enumerate(islice(lines, TITLES)):
         headings = list(map(heading, cells))
         if headings.count("id") == headings.count("label") == 1:
-            return None if "annotationid" in headings else at  # Label Studio's ids number its tasks
+            # Label Studio's ids number its tasks, and labels with a confidence may be predictions
+            is_doubtful = not CONFIDENCES.isdisjoint(headings) and not {"asked", "class"} & {*headings}
+            return None if "annotationid" in headings or is_doubtful else at
     return None

@@ -34,6 +34,8 @@ _SNIFFED = 5
 """Number of lines that show the separator. In more, commas in the labels would outweigh the headings."""
 CLASSES = "# classes of the data set: "
 """Begins the first line of a stored `GivenTable` that has classes. They follow as JSON."""
+TITLES = 20
+"""The headings are among so many first lines."""
 LOOKED_AT = 200
 """Number of rows from which the separator and the header are found."""
 

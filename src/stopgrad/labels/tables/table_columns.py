@@ -9,7 +9,7 @@ from itertools import chain
 from stopgrad.data.decoding.formats.dicom import GROUP_TAGS
 from stopgrad.data.settings import DataSettings
 from stopgrad.data.tiles.grid import parsed
-from stopgrad.data.usual_names import GROUPS, LABELS, SPLITS, some, splits_among
+from stopgrad.data.usual_names import GROUPS, LABELS, SPLITS, names_prediction, some, splits_among
 from stopgrad.errors import UsageError
 from stopgrad.labels.interpreter import EMPTY, meanings, plain
 from stopgrad.labels.shapes.positions import Positions, find_positions, is_number
@@ -31,6 +31,7 @@ HEADINGS = {
 _FOLDERS = {"folder", "foldername", "subfolder", "dir", "directory", "relativepath", "path", "pathname"}
 _BOOKKEEPING = {"asked", "annotationid", "annotator", "createdat", "updatedat", "leadtime"}
 """Columns that `stopgrad label` and Label Studio add."""
+CONFIDENCES = frozenset({"confidence", "conf", "probability", "prob", "proba"})
 _YES = {"1", "true", "t", "yes", "y", "x", "wahr", "vrai", "verdadero"}
 _NO = {"0", "false", "f", "no", "n", "falsch", "faux", "falso"}
 
@@ -150,6 +151,7 @@ def find_columns(
         search.find_by_heading("group")
     search.find_folders()
     search.guess_labels()
+    search.check_origin()
     search.check()
     return Columns(search.titles, search.places, search.marks, search.notes, search.positions)
 
@@ -171,6 +173,7 @@ def find_roles(
         search.find_splits()
     if "group" in roles and settings.group is None:
         search.find_by_heading("group")
+    search.check_origin()
     return search
 
 
@@ -229,6 +232,29 @@ class _RoleSearch(Columns):
             if len(usual) > 1:
                 first, second = (self.titles[at] for at in usual[:2])
                 self.notes.append(f"{role}s are from '{first}', not '{second}' (see data.{role})")
+
+    def check_origin(self) -> None:
+        """Refuse labels that nobody has named, if they may be a model's or were imported into a tool."""
+        if self.settings.label or not self.settings.options.tools or (at := self.places.get("label")) is None:
+            return
+        title, others = self.titles[at], [one for one in range(len(self.keys)) if one != at]
+        # beside the labels, as in the tables of `classify`, a confidence is that of another column
+        is_beside = any(names_prediction(self.titles[one]) for one in others) or (
+            self.keys[at] == "label" and "class" in self.keys
+        )
+        cells = (cell for one in others if self.keys[one] in CONFIDENCES for cell in self.cells[one])
+        has_confidence = any(re.match(r"0?[.,]\d*[1-9]|\d\d?[.,]?\d* ?%", cell) for cell in cells)
+        is_estimate = {"value", "low", "high"} <= {*self.keys} and self.keys[at] == "value"
+        if names_prediction(title) or is_estimate or (has_confidence and not is_beside):
+            why = "seems to hold a model's predictions, which are no labels"
+        elif {"annotationid", "annotator"} <= {*self.keys}:
+            why = "may have been imported into Label Studio"
+        else:
+            return
+        raise Unusable(
+            f"has a column '{title}' that {why}; name the column that a person has filled or checked with "
+            f"--set data.label=COLUMN; {self.listed}"
+        )
 
     def find_splits(self) -> None:
         # under another heading, "valid" or "test" may be a label
@@ -413,7 +439,10 @@ class _SearchWithNames(_RoleSearch):
 
     def check(self) -> None:
         """Refuse a heading that is there twice, and name the columns that are not used."""
-        for at in (at for role, at in self.places.items() if role != "folder"):
+        for at in (
+            *(at for role, at in self.places.items() if role != "folder"),
+            *self.marks.get("label", ()),
+        ):
             twins = (other for other, title in enumerate(self.titles) if title == self.titles[at] != "")
             if any(self.cells[other] != self.cells[at] for other in twins):
                 raise UsageError(f"has two columns called '{self.titles[at]}'; rename one")

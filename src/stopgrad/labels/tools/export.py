@@ -1,6 +1,7 @@
 """An export of a labelling tool, turned into a plain table."""
 
 import json
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
@@ -12,12 +13,16 @@ Record = tuple[int, Mapping[str, Any]]
 
 
 class Export(NamedTuple):
-    """A record for each image, and the headings of its ``image`` and its ``label`` if the tool tells them."""
+    """A record for each image, and the headings of its ``image`` and its ``label`` if the tool tells them.
+
+    ``lineages`` has, for a cell that stands for a category in a tree, its name and then its ancestors.
+    """
 
     records: Sequence[Record]
     image: str | None = None
     label: str | None = None
     notes: Sequence[str] = ()
+    lineages: Mapping[str, tuple[str, ...]] = {}
 
 
 def one_cell(labels: Sequence[Any]) -> str:
@@ -28,6 +33,19 @@ def one_cell(labels: Sequence[Any]) -> str:
     """
     names = list(dict.fromkeys(map(str, labels)))
     return json.dumps(names, ensure_ascii=False) if len(names) > 1 else "".join(names)
+
+
+def short_names(lineages: Mapping[str, tuple[str, ...]]) -> dict[str, str]:
+    """Name each category with just as many ancestors as tell it from the others.
+
+    >>> list(short_names({"1": ("egg", "fish", "x"), "2": ("egg", "crab", "x"), "3": ("sand", "x")}).values())
+    ['egg<fish', 'egg<crab', 'sand']
+    """
+    uses = Counter(one[: depth + 1] for one in lineages.values() for depth in range(len(one)))
+    return {
+        cell: "<".join(next((one[:n] for n in range(1, len(one)) if uses[one[:n]] == 1), one))
+        for cell, one in lineages.items()
+    }
 
 
 def only_field(fields: Sequence[str], named: str | None, usual: Sequence[str]) -> str:

@@ -3,23 +3,25 @@
 import json
 import re
 from collections.abc import Callable, Iterator
+from functools import partial
+from itertools import islice
 from typing import Any
 
 from stopgrad.data.settings import DataSettings
 from stopgrad.errors import UsageError
-from stopgrad.labels.tables.spreadsheet import Row, is_json, rows_of
-from stopgrad.labels.tools import cvat, ecotaxa, fiftyone, label_studio, roboflow
+from stopgrad.labels.tables.spreadsheet import TITLES, Row, is_json, rows_of, rows_of_records
+from stopgrad.labels.tables.table_columns import HEADINGS, heading
+from stopgrad.labels.tools import cvat, ecotaxa, fiftyone, label_studio, roboflow, via
 from stopgrad.labels.tools.export import Export
 from stopgrad.labels.tools.qupath import read_measurements
 
 _USUAL_NAMES = ("metadata.csv", "metadata.tsv", "metadata.jsonl")
-_OF_ECOTAXA = re.compile(r"ecotaxa_.*\.tsv")
 
 
 def is_found_by_itself(path: str, settings: DataSettings) -> bool:
     """Whether a table among the images is read without being named."""
     name = path.rpartition("/")[2].lower()
-    is_export = name == roboflow.TABLE or bool(_OF_ECOTAXA.fullmatch(name))
+    is_export = name == roboflow.TABLE or ecotaxa.is_table(name)
     return name in _USUAL_NAMES or (is_export and settings.options.tools)
 
 
@@ -34,12 +36,15 @@ def read_export(
     if not settings.options.tools:
         return None
     if re.match(r"\s*<(\?xml|annotations)", text):
-        return cvat.read_cvat(text, settings.label)
+        return cvat.read_cvat(text, settings.label, is_image)
     if not is_json(text):
         return export_in_rows(name, rows_of(text), settings)
     try:
-        content = json.loads(text)
-    except (ValueError, RecursionError):  # JSON lines, or a fault that their reader names
+        is_lines = re.match(r"\s*\{.*\}\s*\n\s*\{", text)
+        content = (
+            [json.loads(line) for line in text.split("\n") if line.strip()] if is_lines else json.loads(text)
+        )
+    except (ValueError, RecursionError):  # the reader of tables names the fault
         return None
     try:
         return _of_json(content, settings, is_image)
@@ -53,13 +58,16 @@ def read_export(
 
 def _of_json(content: Any, settings: DataSettings, is_image: Callable[[str], bool]) -> Export | None:
     records = content if isinstance(content, list) else [content]
-    if all(map(label_studio.is_task, records)):
+    if label_studio.are_tasks(records):
         return label_studio.read_tasks(records, settings.label)
     if isinstance(content, list):
-        is_flat = any(
-            isinstance(one, dict) and one.keys() >= {*label_studio.OF_ANNOTATION} for one in content
-        )
-        return label_studio.read_annotations(enumerate(content, 1)) if is_flat else None
+        if any(isinstance(one, dict) and one.keys() >= {*label_studio.OF_ANNOTATION} for one in content):
+            others = partial(_has_other_role, settings)
+            return label_studio.read_annotations(enumerate(content, 1), settings.label, others, is_csv=False)
+        are_records = all(isinstance(one, dict) for one in content)
+        return export_in_rows("", rows_of_records(enumerate(content, 1)), settings) if are_records else None
+    if images := via.images_in(content):
+        return via.read_via(enumerate(images, 1), settings.label)
     if isinstance(labels := content.get("labels"), dict):
         if sum(isinstance(one, dict) and one.keys() == labels.keys() for one in content.values()) > 1:
             raise UsageError('has an entry for each column; save it with to_json(orient="records")')
@@ -75,14 +83,26 @@ def export_in_rows(name: str, rows: Iterator[Row], settings: DataSettings) -> Ex
     """Do `read_export` for the rows of a table."""
     if not settings.options.tools:
         return None
-    _, header = next(rows, (0, list[str]()))
-    if ecotaxa.CATEGORY in header:
-        named = (settings.image, settings.label, settings.group_column, settings.batch_column)
-        columns = {one.casefold() for one in named if one}
-        return ecotaxa.read_ecotaxa(header, rows, columns, alone=settings.labels is not None)
-    if name.lower() == roboflow.TABLE and header[:1] == ["filename"]:
-        return roboflow.read_classes(header, rows)
-    records = ((line, dict(zip(header, cells, strict=False))) for line, cells in rows)
-    if {*label_studio.OF_ANNOTATION, "id"} <= set(header):
-        return label_studio.read_annotations(records)
-    return read_measurements(header, records)
+    for _, header in islice(rows, TITLES):
+        records = ((line, dict(zip(header, cells, strict=False))) for line, cells in rows if cells != header)
+        if ecotaxa.CATEGORY in header:
+            named = (settings.image, settings.label, settings.group_column, settings.batch_column)
+            columns = {one.casefold() for one in named if one}
+            return ecotaxa.read_ecotaxa(
+                header, rows, settings.label, columns, alone=settings.labels is not None
+            )
+        if name.lower() == roboflow.TABLE and header[:1] == ["filename"]:
+            return roboflow.read_classes(header, rows)
+        if {*label_studio.OF_ANNOTATION, "id"} <= set(header):
+            return label_studio.read_annotations(records, settings.label, partial(_has_other_role, settings))
+        if via.ATTRIBUTES in header and "filename" in map(heading, header):
+            return via.read_via(records, settings.label)
+        if export := read_measurements(header, records):
+            return export._replace(label=settings.label or export.label)
+    return None
+
+
+def _has_other_role(settings: DataSettings, title: str) -> bool:
+    """Whether a heading is that of the files, the splits, the groups or the batches."""
+    named = filter(None, (settings.image, settings.group_column, settings.batch_column))
+    return heading(title) in ("image", "split", *HEADINGS["group"], *map(heading, named))

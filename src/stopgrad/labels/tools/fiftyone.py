@@ -1,20 +1,24 @@
 """FiftyOne's ``labels.json`` and ``samples.json``. There, only predictions have a confidence."""
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from stopgrad.data.usual_names import SPLITS, some
+from stopgrad.data.usual_names import SPLITS, names_prediction, some
 from stopgrad.errors import UsageError
 from stopgrad.labels.tools.export import Export, one_cell, only_field, prediction_notes
 
 Classifications = list[dict[str, Any]]
 """Those of one image. Each has a ``label``, and perhaps a ``confidence``."""
-_PREDICTED = "predicted classes, which have a confidence,"
+_PREDICTED = "predicted classes"
 
 
 def read_labels(targets: Mapping[str, Any], classes: Sequence[Any] | None) -> Export:
     """Read a mapping from images to labels. With ``classes``, numbers are positions among these."""
     given, predicted = _without_predictions([_listed(target) for target in targets.values()])
+    if classes:  # two may have one name, as the bird and the machine "crane"
+        uses = Counter(classes)
+        classes = [name if uses[name] == 1 else f"{name} ({at})" for at, name in enumerate(classes)]
     cells = [one_cell([_name_of(one["label"], classes) for one in own]) for own in given]
     records = [{"file": name, "label": cell} for name, cell in zip(targets, cells, strict=True)]
     notes = prediction_notes(predicted, sum(map(bool, cells)), _PREDICTED)
@@ -30,6 +34,8 @@ def read_samples(samples: Sequence[Mapping[str, Any]], named: str | None) -> Exp
     predicted, labelled = {}, {}
     for name in names:
         given, predicted[name] = _without_predictions([_of_field(sample.get(name)) for sample in samples])
+        if names_prediction(name) and name != named:
+            given, predicted[name] = [[] for _ in given], predicted[name] + sum(map(bool, given))
         labelled[name] = sum(map(bool, given))
         for record, own in zip(records, given, strict=True):
             record[name] = one_cell([one["label"] for one in own])
@@ -62,9 +68,11 @@ def _listed(target: Any) -> Classifications:
 
 def _without_predictions(images: list[Classifications]) -> tuple[list[Classifications], int]:
     """Return the given labels, and how many images had only predictions. If all are sure, none is one."""
-    if all(one.get("confidence") in (None, 1) for own in images for one in own):
-        return images, 0
-    given = [[one for one in own if one.get("confidence") is None] for own in images]
+    are_sure = all(one.get("confidence") in (None, 1) for own in images for one in own)
+    given = [
+        [one for one in own if not one.get("logits") and (are_sure or one.get("confidence") is None)]
+        for own in images
+    ]
     return given, sum(map(bool, images)) - sum(map(bool, given))
 
 
