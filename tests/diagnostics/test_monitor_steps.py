@@ -1,5 +1,6 @@
 """The monitor on steps of several parts, views or optimisers, and the loss of a step."""
 
+import json
 from collections import namedtuple
 from types import SimpleNamespace
 
@@ -12,6 +13,29 @@ from torch.nn import functional
 from stopgrad.diagnostics import alignment
 from stopgrad.diagnostics.monitor import Monitor
 from stopgrad.diagnostics.statistics import VectorStatistics
+
+
+def test_a_remembered_loss_is_in_the_file(tmp_path):
+    out, losses = tmp_path / "readings.jsonl", [0.5, -0.25, -0.75, -1.0, 2.0]
+    out.write_text('{"step": "of an earlier loop"}\n')
+    monitor = Monitor(every=2, out=out)
+    for loss in losses:
+        monitor.step(*torch.randn(2, 8, 4))
+        monitor.remember_loss(torch.tensor(loss))
+    rows = [json.loads(line) for line in out.read_text().splitlines()]
+    assert [(row["step"], row.get("loss")) for row in rows] == [
+        ("of an earlier loop", None), (0, 0.5), (2, -0.75), (4, 2.0),
+    ]  # fmt: skip
+
+
+@pytest.mark.parametrize(("batch", "limited"), [(4, True), (32, True), (128, False)])
+def test_a_rank_that_the_batch_limits_says_so_and_is_no_collapse(batch, limited):
+    monitor = Monitor(every=1)
+    monitor.step(*torch.randn(2, batch, 64))
+    found = monitor.verdict()
+    assert found.verdict == "healthy"
+    (rank,) = (item for item in found.evidence if item.measure == "effective_rank")
+    assert (f"limits the rank to {batch - 1} of 64" in rank.says) == ("limits" in str(found)) == limited
 
 
 def seen(monitor):

@@ -4,11 +4,9 @@ import pytest
 from scipy.stats import binomtest
 
 from stopgrad.config.resolve import resolve
-from stopgrad.diagnostics.theory_record import Tally, TheoryRecord, family_of, shipped
+from stopgrad.diagnostics.theory_record import Tally, TheoryRecord, family_of, record_of, shipped
 from stopgrad.methods.catalog import CATALOG
 from stopgrad.postmortem.counterpart import Counterpart, counterpart
-from stopgrad.report.forecast import forecast
-from stopgrad.stored.run import Run
 
 HIT, ALARM, MISS, QUIET = (True, True), (True, False), (False, True), (False, False)
 
@@ -77,11 +75,8 @@ def test_incomplete_settings_have_no_family(parts):
         ("directpred", ("DirectPred", "no forecast is made")),
         ("simsiam", ("MLP", "no forecast is made")),
         ("simsiam-np", ("lack a predictor", "expect a collapse")),
-        ("simclr", ("only with other methods", "0 of 11")),
     ],
 )
-def test_a_report_states_the_record_of_its_method(method, words, tmp_path):
-    (tmp_path / "config.yaml").write_text(resolve({"method": method}).to_yaml(), encoding="utf-8")
-    (tmp_path / "metrics.jsonl").touch()
-    text = forecast(Run(tmp_path))
+def test_the_record_of_a_method_in_words(method, words):
+    text = record_of(resolve({"method": method}).model_dump(mode="json")).of_deep_networks()
     assert [part for part in words if part not in text] == []

@@ -168,18 +168,11 @@ def test_directpreds_eigenvalues_are_the_rules_of_the_predicted_correlation(tmp_
     assert found.predicted.epochs[[0, -1]].tolist() == [1, 6]  # to the end, which has not come
 
 
-@pytest.mark.parametrize(
-    ("changes", "drawn"),
-    [
-        ({}, False),
-        ({"method": "directpred"}, False),
-        ({"target": {"kind": "same", "stop_gradient": False}}, True),
-    ],
-)
-def test_a_report_has_a_prediction_only_where_the_theory_beats_no(changes, drawn, tmp_path):
-    found = reported(run_of([row(0), row(1)], tmp_path, merge(PLAIN, changes)))
-    assert (found.predicted is not None) == drawn
-    assert ("not proved reliable" in found.says) != drawn
+@pytest.mark.parametrize("changes", [{}, {"target": {"kind": "same", "stop_gradient": False}}])
+def test_nothing_is_predicted_unless_it_is_asked_for(changes, tmp_path):
+    run = run_of([row(0), row(1)], tmp_path, merge(PLAIN, changes))
+    assert reported(run).predicted is None
+    assert eigenvalues(run).predicted is not None
 
 
 def test_it_starts_where_the_modes_exist(tmp_path):

@@ -38,7 +38,7 @@ def test_every_verdict_has_its_meaning():
     assert set(MEANING) == set(VERDICTS)
 
 
-@pytest.mark.parametrize(("knn", "tone"), [(0.6, "good"), (0.41, "open"), (0.3, "open")])
+@pytest.mark.parametrize(("knn", "tone"), [(0.6, "good"), (0.41, "open"), (0.39, "open")])
 def test_what_was_learned_stands_beside_no_fault_found(knn, tone, tmp_path):
     more = {"untrained": {"knn": 0.4}, "raw_pixels": {"knn": 0.35}, "learned": learned(knn > 0.5, knn - 0.4)}
     run = run_of(tmp_path, knn=knn, **more)
@@ -73,7 +73,7 @@ def test_a_run_that_made_its_starting_weights_worse_says_that_these_were_exporte
             log.write(json.dumps(row) + "\n")
     said = answer(run)
     assert (said.verdict, said.tone) == ("nothing-learned", "bad")
-    assert "the latest weights are worse" in said.headline
+    assert "The latest weights are worse" in said.headline
     assert "so the starting weights were exported" in said.learned
     assert "--set optimizer.lr=" in next_steps(run)[0].command
 
@@ -147,12 +147,12 @@ def test_every_command_is_one_of_ours_with_the_runs_own_paths(node, method, tmp_
 
 
 @pytest.mark.parametrize(("probe", "tested", "knn_gain", "headline", "named"), [
-    (0.547, 53, -0.01, "With a linear classifier, the encoder is worse", True),
+    (0.547, 53, -0.01, "are worse", True),
     (0.547, 10, -0.01, "no better", False),
     (0.72, 53, -0.01, "no better", False),
-    (0.72, 5000, -0.01, "With a linear classifier, the encoder is worse", True),
+    (0.72, 5000, -0.01, "are worse", True),
     (0.99, 53, -0.01, "no better", False),
-    (None, 53, -0.1, "The encoder is worse", False),
+    (None, 53, -0.1, "are worse", False),
     (0.547, 53, 0.1, "has learned", True),
 ])  # fmt: skip
 def test_a_clear_loss_of_accuracy_is_named(probe, tested, knn_gain, headline, named, tmp_path):
@@ -161,4 +161,14 @@ def test_a_clear_loss_of_accuracy_is_named(probe, tested, knn_gain, headline, na
     said = answer(run_of(tmp_path, **now, untrained=before, read={"splits": {"test": tested}, "given": []}))
     assert headline in said.headline
     assert ("linear classifier" in said.learned) == named
-    assert not named or f"fell from 77.4 to {100 * probe:.1f} % on {tested:,} test images" in said.learned
+    assert not named or f"fell from 77.4 to {100 * probe:.1f} % on test images" in said.learned
+
+
+def test_without_a_control_the_gain_on_validation_images_is_named(tmp_path):
+    run = run_of(tmp_path, knn=0.97, quality=3.0, test_images=1024, learned={"better": None})
+    with run.folder.metrics.open("a") as log:
+        for epoch, knn in enumerate((0.54, 0.96)):
+            log.write(json.dumps({"kind": "epoch", "step": 20 * epoch, "epoch": epoch, "knn": knn}) + "\n")
+    said = answer(run)
+    assert (said.tone, said.headline) == ("good", "The encoder has learned from your images.")
+    assert "rose from 54.0 to 96.0 % on validation images" in said.learned

@@ -175,28 +175,31 @@ def test_names_in_a_figure_cannot_be_markup():
     assert trace["hovertemplate"] == "%{customdata}<extra></extra>"
 
 
+def test_a_line_joins_the_epochs_that_were_measured_and_ends_where_the_run_was_stopped():
+    rows = [{"epoch": i, **({"z": {"std": 1 - i / 10}} if i % 4 == 0 else {})} for i in range(7)]
+    (trace,) = curves.comparison({"run": curves.to_the_end(rows, {"z": {"std": 0.01}})}, "std").data
+    assert trace.x.tolist() == [0, 4, 6]
+    np.testing.assert_allclose(trace.y, [1, 0.6, 0.01], rtol=1e-6)
+
+
+def test_the_colour_of_a_run_does_not_depend_on_the_others_that_are_drawn():
+    rows, names = [{"epoch": 0, "loss": 1.0}], [f"run {i}" for i in range(40)]
+    every = curves.comparison(dict.fromkeys(names, rows), "loss", names).data
+    assert len({(trace.line.color, trace.line.dash) for trace in every}) == 40
+    assert curves.comparison({names[17]: rows}, "loss", names).data[0].line == every[17].line
+
+
 # ---- eigenvalues
 
 
-def lines(figure, dash):
-    return [trace for trace in figure.data if trace.line.dash == dash and trace.x[0] is not None]
-
-
 @pytest.mark.parametrize("side", ["p", "s"])
-def test_eigenvalues_are_solid_as_measured_and_dashed_as_predicted_in_one_colour_a_pair(side):
+def test_only_the_measured_eigenvalues_are_drawn_each_in_its_colour(side):
     drawn = eigen_course()
     figure = draw_eigenvalues(drawn, side)
-    measured, predicted = lines(figure, None), lines(figure, "dash")
-    assert len(measured) == len(predicted) == DRAWN == 8
-    colours = [trace.line.color for trace in measured]
-    assert colours == [trace.line.color for trace in predicted]
-    assert len(set(colours)) == 8
-    for j, trace in enumerate(measured):
+    assert len(figure.data) == len({trace.line.color for trace in figure.data}) == DRAWN == 8
+    for j, trace in enumerate(figure.data):
         np.testing.assert_allclose(trace.y, getattr(drawn.measured, side)[:, j], rtol=1e-6)
-        assert trace.legendgroup == predicted[j].legendgroup
     assert figure.layout.yaxis.type == ("log" if side == "s" else None)
-    assert [trace.name for trace in figure.data][-2:] == ["measured", "predicted"]
-    assert not lines(draw_eigenvalues(eigen_course(predicted=False), side), "dash")
 
 
 def test_what_a_logarithm_cannot_show_makes_a_gap_and_a_dead_mode_no_empty_decades():

@@ -24,7 +24,7 @@ from stopgrad.report.html import render
 from stopgrad.report.sections import png_data_uri
 from stopgrad.stored.run import Run
 
-SECTIONS = ["header", "key-figures", "evidence", "charts", "forecast", "neighbours", "map", "settings"]
+SECTIONS = ["header", "key-figures", "evidence", "charts", "neighbours", "map", "settings"]
 VOID = {"meta", "img", "br", "link", "input", "hr"}
 
 
@@ -310,14 +310,15 @@ def test_a_diagnosis_stands_beside_the_verdict_with_its_course(make_run, no_char
     assert ("span", {"class": "badge bad"}) in page.tags
 
 
-def test_eigenvalues_stand_in_two_panels_with_what_is_assumed_or_why_there_are_none(make_run):
+def test_eigenvalues_stand_in_two_panels_without_a_forecast_or_why_there_are_none(make_run):
     run = Run(make_run())
     path = Path(np.arange(3.0), np.ones((3, 2)), np.ones((3, 2)))
     says = "Dashed: <b>theory</b>'s modes."
     page = Page(render(run, eigenvalues=Eigenvalues(path, path, True, (0.384, 0.9), says)))
     assert_harmless(page)
     assert len(page.figures) == 16
-    for words in (says, "38% of F lay", "90% at the end"):
+    assert "theory" not in page.words
+    for words in ("38% of F lay", "90% at the end"):
         assert words in page.words
     assert "There are none" in Page(render(run)).words
 

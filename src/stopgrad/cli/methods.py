@@ -20,7 +20,6 @@ def methods(
 
     The explanation has the method's equation, and what theory predicts for it.
     """
-    from stopgrad.diagnostics.theory_record import record_of
     from stopgrad.methods.catalog import CATALOG, lookup
 
     chosen = CATALOG.values() if name is None else [lookup(name)]
@@ -48,6 +47,4 @@ def methods(
         row = rows[0]
         source = f"{row['paper']}, {row['section']}".rstrip(", ")
         lines = [row["title"], f"Source: {source}", "", row["equation"], "", *row["notes"]]
-        if record := record_of(row["parts"]):
-            lines += ["", record.of_deep_networks()]
         show(row, False, lines)

@@ -15,7 +15,7 @@ def summary_lines(summary: dict[str, Any]) -> list[str]:
 
     ended = run.Run(Path(summary["run"]))
     said = answer(ended)
-    lines = [f"{said.verdict}: {said.headline}", *([said.learned] if said.learned else []), ""]
+    lines = [f"{said.verdict}: {said.headline}", *filter(None, [said.why, said.learned]), ""]
     if (compared := comparison(ended)) is not None:
         rows = ["{:<22}{:>12}{:>8}{:>12}".format(*row) for row in (compared.head, *compared.rows)]
         lines += [compared.says, *rows, ""]

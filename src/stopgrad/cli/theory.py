@@ -269,10 +269,10 @@ def _outcome(result: dict[str, Any]) -> list[str]:
 
 def _record(result: dict[str, Any]) -> list[str]:
     """Return the lines on how often the theory was right for the method of a prediction."""
-    from stopgrad.diagnostics.theory_record import HEAD, LEGEND, on_photographs, shipped
+    from stopgrad.diagnostics.theory_record import HEAD, LEGEND, shipped
 
     if result["record"] is None:
-        return [f"The theory was tested only with other methods. {on_photographs()}"]
+        return ["The theory was tested only with other methods."]
     record = shipped()[result["record"]["family"]]
     rows = [HEAD, *record.rows()]
     first, *widths = (max(map(len, column)) for column in zip(*rows, strict=True))

@@ -1,5 +1,7 @@
 """The result of a diagnosis: the verdict with its confidence, evidence, cause and fixes."""
 
+import re
+from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any, Literal, get_args
 
@@ -61,9 +63,7 @@ class Evidence:
 
     def named(self, of: str) -> "Evidence":
         """Return the same evidence with another name for the vectors."""
-        if (self.measure, self.below) in OF_VECTORS:
-            return self.of_vectors(self.measure, of, self.value, self.threshold, self.below)
-        return replace(self, of=of)
+        return replace(self, of=of, says=re.sub(rf"\b{self.of}\b", of, self.says))
 
 
 OF_VECTORS = {
@@ -74,6 +74,14 @@ OF_VECTORS = {
     ("finite", True): "{} contains NaN or infinity",
 }
 """The meaning of a measure of vectors, by its name and whether it is below its threshold."""
+
+
+def rank_limit(measures: Mapping[str, Any]) -> str:
+    """Return a remark if the vectors are so few that their number limits the rank; else an empty text."""
+    count, dim = measures.get("count"), measures.get("dim")
+    if not count or not dim or count > dim:
+        return ""
+    return f"; only {count} vectors were measured, which limits the rank to {count - 1} of {dim}"
 
 
 @dataclass(frozen=True)
@@ -104,7 +112,7 @@ class Diagnosis:
         first_bad_step: the step of the reading at which the failure began; None if nothing failed, or if the
             reading has no step, as for a file.
         evidence: the measures that the verdict is based on.
-        cause: the reason in terms of the theory; None if it is not known.
+        cause: the reason; None if it is not known. If it was not measured in this run, it says so.
         fixes: what to change, the most promising first.
         measures: the last reading's measures by node.
         unjudged: what the readings could not show, and how to change that, one sentence each.
@@ -127,7 +135,7 @@ class Diagnosis:
             lines.append(f"cause: {self.cause}")
         z = self.measures.get("z", {})
         if z.get("std") is not None and z.get("effective_rank") is not None:
-            lines.append(f"z: std {z['std']:.3g}, effective rank {z['effective_rank']:.3g}")
+            lines.append(f"z: std {z['std']:.3g}, effective rank {z['effective_rank']:.3g}{rank_limit(z)}")
         evidence = [f"{e.says} ({e.value:.3g}, threshold {e.threshold:.3g})" for e in self.evidence]
         fixes = [f"{fix.change} ({fix.flags})" if fix.flags else fix.change for fix in self.fixes]
         for title, items in (("evidence", evidence), ("fixes", fixes), ("unjudged", list(self.unjudged))):

@@ -14,15 +14,16 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from stopgrad.diagnostics.diagnosis import Diagnosis, Evidence, Reading
-from stopgrad.diagnostics.remedies import cause_of, fixes_for
-from stopgrad.diagnostics.rules import RULES, Readings, Rule, spread_of
+from stopgrad.diagnostics.diagnosis import Diagnosis, Evidence, Reading, Verdict
+from stopgrad.diagnostics.remedies import LARGE_STEPS, THROWN, cause_of, fixes_for
+from stopgrad.diagnostics.rules import RULES, Readings, Rule, large_step, spread_of
 
 # Measures that are certain, however near they are to their threshold
 CERTAIN = {
     "finite", "target_gradient", "target_moved", "view_distance", "zero_rows", "pull", "old_gradient",
     "moved", "evaluation_mode", "predictor_updates",
 }  # fmt: skip
+ONLY_P = "; that is no fault as long as z varies much more"
 FEWEST_IMAGES = 64
 """With fewer training images, about 8 are held out, and 8 vectors have a low rank whatever the encoder."""
 # Verdicts that a sound training gets too, if it has only a few images and therefore only a few steps
@@ -60,30 +61,44 @@ def examine(readings: Sequence[Reading], facts: Mapping[str, Any] | None = None)
     if not readings:
         raise ValueError("readings: at least one is needed")
     course, last = Readings(readings), len(readings) - 1
-    measures = {name: dict(values) for name, values in readings[last].nodes.items()}
     for rule in RULES:
         first = _since(rule, course)
         if first is None:
             continue
-        evidence = tuple(rule.shows(course, last))
-        if facts and facts.get("few_images") and not facts.get("blank") and rule.verdict in OF_FEW_IMAGES:
-            few = f"too few images to judge: {facts['few_images']} were trained on"
-            return Diagnosis(
-                "too-few-images", 1.0, None, evidence, few, fixes_for("too-few-images", few, facts), measures
-            )
-        cause = cause_of(rule.verdict, facts or {}, readings)
-        confidence = _confidence(evidence, diverged=rule.verdict == "diverged")
-        if rule.verdict == "target-leak":
-            evidence += _collapse(course)
-        return Diagnosis(
-            rule.verdict, confidence, readings[first].step, evidence, cause,
-            fixes_for(rule.verdict, cause, facts), measures,
-        )  # fmt: skip
+        return failure(rule.verdict, tuple(rule.shows(course, last)), course, facts, readings[first].step)
     evidence = tuple(spread_of(readings, last))
-    return Diagnosis("healthy", _confidence(evidence), None, evidence, None, (), measures)
+    passed = [item for item in evidence if not item.below]
+    evidence = tuple(replace(item, says=item.says + ONLY_P) if item.below else item for item in evidence)
+    return Diagnosis("healthy", _confidence(passed), None, evidence, None, (), _measures(readings))
 
 
-def _collapse(readings: Readings) -> tuple[Evidence, ...]:
+def failure(
+    verdict: Verdict,
+    evidence: tuple[Evidence, ...],
+    readings: Sequence[Reading],
+    facts: Mapping[str, Any] | None,
+    since: int | None = None,
+) -> Diagnosis:
+    """Return the diagnosis of a failure that began at the step ``since``, with its cause and its fixes."""
+    facts, measures = facts or {}, _measures(readings)
+    if facts.get("few_images") and not facts.get("blank") and verdict in OF_FEW_IMAGES:
+        few = f"too few images to judge: {facts['few_images']} were trained on"
+        fixes = fixes_for("too-few-images", few, facts)
+        return Diagnosis("too-few-images", 1.0, None, evidence, few, fixes, measures)
+    cause = cause_of(verdict, facts, readings, evidence)
+    confidence = _confidence(evidence, diverged=verdict == "diverged")
+    if verdict == "target-leak":
+        evidence += _collapse(readings)
+    if cause in (THROWN, LARGE_STEPS):
+        evidence += tuple(item for item in large_step(readings[-1]) if item not in evidence)
+    return Diagnosis(verdict, confidence, since, evidence, cause, fixes_for(verdict, cause, facts), measures)
+
+
+def _measures(readings: Sequence[Reading]) -> dict[str, dict[str, Any]]:
+    return {name: dict(values) for name, values in readings[-1].nodes.items()}
+
+
+def _collapse(readings: Sequence[Reading]) -> tuple[Evidence, ...]:
     """Return the evidence that z has collapsed at the last reading; empty if it has not."""
     if not {"std", "effective_rank"} <= readings[-1].nodes.get("z", {}).keys():
         return ()

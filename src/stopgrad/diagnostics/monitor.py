@@ -4,6 +4,7 @@ Legend: B batch of one process, N rows that are measured (at most `ROWS` over al
 """
 
 import math
+import os
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, replace
@@ -76,6 +77,7 @@ class Monitor:
         self.readings: list[Reading] = []
         self._out = None if out is None else Path(out)
         self._writer = writer
+        self._last_line: int | None = None  # where the last reading begins in the file
         self._step, self._due = 0, 0
         self._began: float | None = None
         self._seconds_a_step, self._cost = 0.0, 0.0
@@ -195,6 +197,9 @@ class Monitor:
         if self.readings and self.readings[-1].step == self._step - 1:
             own = loss.detach() if isinstance(loss, Tensor) else loss
             self.readings[-1] = replace(self.readings[-1], loss=None if own is None else float(own))
+            if self._out is not None and self._last_line is not None and self._out.is_file():
+                os.truncate(self._out, self._last_line)
+                self._append(self._out, self.readings[-1])
         return self.readings[-1] if self.readings else None
 
     def attach(
@@ -349,12 +354,16 @@ class Monitor:
             self._first = sample
         return self._first
 
+    def _append(self, out: Path, reading: Reading) -> None:
+        row = {"step": reading.step, "loss": reading.loss, **reading.nodes, **reading.scalars}
+        out.parent.mkdir(parents=True, exist_ok=True)
+        with out.open("ab") as file:
+            self._last_line = file.tell()
+            file.write(f"{to_json(row)}\n".encode())
+
     def _write(self, reading: Reading) -> None:
         if self._out is not None:
-            row = {"step": reading.step, "loss": reading.loss, **reading.nodes, **reading.scalars}
-            self._out.parent.mkdir(parents=True, exist_ok=True)
-            with self._out.open("a", encoding="utf-8") as file:
-                file.write(to_json(row) + "\n")
+            self._append(self._out, reading)
         if self._writer is not None:
             for node, values in reading.nodes.items():
                 for name, value in values.items():

@@ -18,7 +18,6 @@ from stopgrad._utils.ranks import world_size
 from stopgrad.diagnostics.attached import AROUND, ViewTensors, loss_of
 from stopgrad.diagnostics.published import adds_decay, rates
 from stopgrad.diagnostics.spread import view_noise
-from stopgrad.diagnostics.theory_record import on_photographs
 
 # Largest number whose square is finite in half precision
 HALF = 255.0
@@ -174,10 +173,7 @@ def _decay(
     if decay <= bound:
         return []
     says = f"weight decay {decay:g} is above {bound:.3g} = 1 / (4 (1 + sigma^2)), sigma^2 = {sigma2:.3g}"
-    fix = (
-        "lower it: all modes of the linear model collapse above this. That is no forecast for other "
-        f"networks. {on_photographs()}"
-    )
+    fix = "lower it: the linear model predicts a collapse above this bound"
     return [Finding("weight-decay", "fault", says, fix)]
 
 

@@ -1,4 +1,7 @@
-"""Causes of failures in terms of the theory, and their fixes, the most promising first."""
+"""Causes of failures, and their fixes, the most promising first.
+
+A cause is measured in the run, or it says that it is the linear model's prediction or a suspicion.
+"""
 
 import json
 from collections.abc import Callable, Mapping, Sequence
@@ -6,7 +9,7 @@ from dataclasses import replace
 from typing import Any
 
 from stopgrad._utils.shell import quote
-from stopgrad.diagnostics.diagnosis import Fix, Reading, Verdict
+from stopgrad.diagnostics.diagnosis import COLLAPSES, Evidence, Fix, Reading, Verdict
 from stopgrad.diagnostics.published import adds_decay, is_sgd, largest_decay, rates
 
 Settings = Mapping[str, Any]
@@ -23,24 +26,24 @@ ZHANG = "Zhang et al. 2022"
 CHEN = "Chen and He 2021"
 
 BLANK = "at least half of the images are blank as they were read"
-NO_STOP_GRADIENT = "no stop-gradient, so that all weights shrink to 0 (Tian et al. 2021, Theorem 2)"
-NO_PREDICTOR = "no predictor, so that all weights shrink to 0 (Tian et al. 2021, section 2)"
-WEIGHT_DECAY = (
-    "weight decay above tau^2 / (4 (1 + sigma^2)), so that all weights shrink to 0 "
-    "(Tian et al. 2021, section 3)"
-)
-SYMMETRIC = "a symmetric linear predictor without an EMA target (Tian et al. 2021, Table 3)"
-TOO_FAST = "a learning rate above that of all published recipes for this batch size"
-THROWN = "a learning rate so high that a step was larger than the weights it changed"
-LARGE_STEPS = "a learning rate so high that a single step changed the weights very much"
-TOO_MUCH_DECAY = "a weight decay above that of all published recipes"
+_PREDICTED = "the linear model predicts a collapse"
+NO_STOP_GRADIENT = f"no stop-gradient; {_PREDICTED} without one ({TIAN}, Theorem 2)"
+NO_PREDICTOR = f"no predictor; {_PREDICTED} without one ({TIAN}, section 2)"
+WEIGHT_DECAY = f"weight decay above tau^2 / (4 (1 + sigma^2)); {_PREDICTED} there ({TIAN}, section 3)"
+SLOW = f"the predictor learns more slowly than the encoder; {_PREDICTED} from more starts ({TIAN}, section 3)"
+SUSPECTED = "not measured; suspect"
+SYMMETRIC = f"{SUSPECTED} the symmetric linear predictor without an EMA target ({TIAN}, Table 3)"
+TOO_FAST = f"{SUSPECTED} the learning rate, which is above that of all published recipes for this batch size"
+FAR_TOO_FAST = f"{SUSPECTED} the learning rate, which is over ten times that of all published recipes"
+TOO_MUCH_DECAY = f"{SUSPECTED} the weight decay, which is above that of all published recipes"
+THROWN = "a step was larger than the weights it changed"
+LARGE_STEPS = "a single step changed the weights very much"
 NOT_TAUGHT = (
     "no gradient reaches the predictor: the loss detaches the prediction instead of the target, "
     "or it is sg.isoloss, which trains no predictor"
 )
 _NOT_COMPUTED = "predictor.after_step is never called"
 NOT_HELD = "this part has a gradient, but no optimiser updates it"
-SLOW = "the predictor learns more slowly than the encoder (Tian et al. 2021, section 3)"
 
 CLOSED_FORM = ("spectral", "partitioned", "optimal")
 """The kinds of predictors that are computed instead of learned. A test checks that none is missing."""
@@ -51,17 +54,17 @@ LOOK = Fix(
 )
 STOP = Fix(
     "stop the gradient into the target",
-    "the loss can no longer fall by making all vectors alike",
+    "the target is no longer pulled towards the prediction",
     f"{CHEN}, section 4.1",
 )
 PREDICTOR = Fix(
     "add a predictor to the online network, linear or an MLP",
-    "the weights no longer shrink to 0",
+    "the linear model then has a solution that does not collapse",
     f"{TIAN}, section 3; {CHEN}, section 4.2",
 )
 DIRECTPRED = Fix(
     "use DirectPred's predictor and an EMA target",
-    "the predictor fits the projections at every step, and directions with little variance grow",
+    "the predictor is computed from the projections, so it cannot lag behind them",
     f"{TIAN}, section 4",
 )
 EMA = Fix(
@@ -71,37 +74,38 @@ EMA = Fix(
 )
 FASTER = Fix(
     "raise the predictor's learning rate tenfold, and keep it constant",
-    "the predictor keeps up with the encoder",
+    "the predictor follows the encoder more quickly",
     f"{TIAN}, Figure 6; {CHEN}, section 4.2",
 )
 LESS_DECAY = Fix(
     "lower the weight decay to 4e-4, or to 0.05 with AdamW or Muon",
-    "the weights no longer shrink to 0",
+    "in the linear model, more features then survive",
     f"{TIAN}, section 3; general practice",
 )
 SOME_DECAY = Fix(
     "use a weight decay of 1e-4 to 1e-3, or of 0.05 with AdamW or Muon",
-    "the predictor's eigenvectors align with the main directions of the projections",
+    "in the linear model, this aligns the predictor with the main directions of the projections",
     f"{TIAN}, section 3, Table 2; general practice",
 )
 LAST_BN = Fix(
     "end the projector with batch normalisation without a learned scale and shift",
-    "the projections cannot all become one vector",
+    "each dimension keeps its variance within a batch, although the rank can still fall",
     f"{CHEN}, section 4.4; {ZHANG}, section 4",
 )
 LOWER_LR = Fix(
     "divide the learning rate by 3",
-    "smaller steps keep the training stable",
+    "each step changes the weights less",
     f"{CHEN}, section 4",
 )
+USUAL_LR = Fix("use a learning rate like those of published recipes", LOWER_LR.effect)
 DECORRELATE = Fix(
     "with Barlow Twins, multiply the weight of the correlations between dimensions (lambda) by 10",
-    "the dimensions become different; the usual weight is meant for thousands of them",
+    "correlated dimensions cost more; the usual weight is meant for thousands of them",
     "benchmarks/results/doctor_photographs.md",
 )
-HIGHER_LR = Fix("multiply the learning rate by 10", "the steps become large enough to change the weights")
-CLIP = Fix("clip the gradient's norm at 1", "no single batch can cause a very large step")
-FULL = Fix("compute norms and losses in float32", "float16 cannot represent numbers above 65504")
+HIGHER_LR = Fix("multiply the learning rate by 10", "each step changes the weights more")
+CLIP = Fix("clip the gradient's norm at 1", "no single batch has a very large gradient")
+FULL = Fix("compute norms and losses in float32", "half precision rounds coarsely, and float16 ends at 65504")
 DETACH = Fix(
     "detach the target's output, or compute it under torch.no_grad()",
     "the target becomes a constant for the gradient",
@@ -114,7 +118,7 @@ MOVING = Fix(
 )
 OTHER_VIEW = Fix(
     "compare the prediction with the projection of the other view, not with its prediction",
-    "the loss cannot fall by making all predictions alike",
+    "the predictor alone can no longer lower the loss by giving all images one output",
     f"{ZHANG}, section 2.3",
 )
 
@@ -134,11 +138,11 @@ HOLD = Fix(
 )
 MILDER = Fix(
     "use milder augmentations, or others that suit the images",
-    "two views of an image still show the same thing",
+    "two views of an image have more in common",
 )
 STRONGER = Fix(
     "use augmentations that change the colours more, and turn some views grey",
-    "the encoder has to learn shapes and patterns to match two views",
+    "colours alone no longer match two views",
     "Chen et al. 2020, section 3.2; Grill et al. 2020, section 5",
 )
 OTHER_METHOD = Fix(
@@ -223,6 +227,7 @@ FIRST = {
     SYMMETRIC: EMA,
     SLOW: FASTER,
     TOO_FAST: LOWER_LR,
+    FAR_TOO_FAST: USUAL_LR,
     THROWN: LOWER_LR,
     LARGE_STEPS: LOWER_LR,
     TOO_MUCH_DECAY: LESS_DECAY,
@@ -231,30 +236,34 @@ FIRST = {
 }
 
 
-def cause_of(verdict: Verdict, facts: Mapping[str, Any], readings: Sequence[Reading]) -> str | None:
-    """Return the cause of a failure; None if the facts do not show it."""
+def cause_of(
+    verdict: Verdict, facts: Mapping[str, Any], readings: Sequence[Reading], evidence: Sequence[Evidence]
+) -> str | None:
+    """Return the cause of a failure; None if neither its evidence nor the facts show it."""
     if verdict == "target-leak":
         return NO_STOP_GRADIENT
     if verdict == "untrained-part":
-        if readings[-1].scalars.get("predictor_updates") == 0:
+        if evidence[0].measure == "predictor_updates":
             return _NOT_COMPUTED
-        taught = (
-            "gradient_norm_predictor" in readings[-1].scalars or "moved_predictor" not in readings[-1].scalars
-        )
+        taught = all(readings[-1].scalars.get(f"gradient_norm_{item.of}") for item in evidence)
         return NOT_HELD if taught else NOT_TAUGHT
     if facts.get("blank"):
         return BLANK
-    if verdict not in ("complete-collapse", "dimensional-collapse"):
+    if verdict in ("diverged", "nan-ahead"):
+        return _beyond_recipes(facts, readings)
+    if verdict not in (*COLLAPSES, "nothing-learned"):
         return None
     if facts.get("stops_gradient") is False:
         return NO_STOP_GRADIENT
     if facts.get("predictor") == "identity":
         return NO_PREDICTOR
+    if verdict not in ("complete-collapse", "dimensional-collapse"):
+        return None
     if _decays_too_fast(facts, readings):
         return WEIGHT_DECAY
     if facts.get("symmetric") and facts.get("ema") is None:
         return SYMMETRIC
-    if facts.get("lr_scale", 1.0) < 0.3:
+    if facts.get("lr_scale", 1.0) < 0.3 and facts.get("predictor") not in CLOSED_FORM:
         return SLOW
     if throws(readings[-1]):
         return THROWN
@@ -276,8 +285,8 @@ def _beyond_recipes(facts: Mapping[str, Any], readings: Sequence[Reading]) -> st
     images = (facts.get("settings") or {}).get("batch_size") or readings[-1].scalars.get("batch")
     if not own or not images:
         return None
-    if own["lr"] > rates(own["name"], images)[1]:
-        return TOO_FAST
+    if own["lr"] > (highest := rates(own["name"], images)[1]):
+        return FAR_TOO_FAST if own["lr"] > 10 * highest else TOO_FAST
     return TOO_MUCH_DECAY if own["weight_decay"] > largest_decay(own["name"]) else None
 
 
@@ -447,6 +456,13 @@ def _scaled_rate(settings: Settings, factor: float) -> dict[str, Any]:
     return {"optimizer": {"lr": float(f"{rate * factor:.3g}")}} if rate else {}
 
 
+def _usual_rate(settings: Settings) -> dict[str, Any]:
+    """Choose a tenth of the highest published rate, which is well within their range."""
+    optimizer = _part(settings, "optimizer")
+    highest = rates(optimizer.get("name", "sgd"), settings.get("batch_size", 256))[1]
+    return {"optimizer": {"lr": float(f"{highest / 10:.2g}")}} if optimizer.get("lr", 0) > highest else {}
+
+
 def _other_view(settings: Settings) -> dict[str, Any]:
     """Restore SimSiam's pairing and gradient if others were chosen."""
     changes: dict[str, Any] = {}
@@ -483,6 +499,7 @@ CHANGES: dict[Fix, Callable[[Settings], dict[str, Any]]] = {
     DECORRELATE: _decorrelate,
     LAST_BN: _last_norm,
     LOWER_LR: lambda own: _scaled_rate(own, 1 / 3),
+    USUAL_LR: _usual_rate,
     HIGHER_LR: lambda own: _scaled_rate(own, 10),
     CLIP: lambda own: {"optimizer": {"clip": 1.0}} if _part(own, "optimizer").get("clip") is None else {},
     FULL: lambda own: {"precision": "fp32"} if own.get("precision") != "fp32" else {},

@@ -363,6 +363,19 @@ def _dimensional(readings: Sequence[Reading], i: int) -> list[Evidence]:
     return _fallen(readings, i, "z", "effective_rank")
 
 
+def _nearly_dimensional(readings: Sequence[Reading], i: int) -> list[Evidence]:
+    """Check whether the rank of p has collapsed at the end of a run, and that of z is near its threshold.
+
+    The rank of p alone shows nothing: DirectPred learns well with a low one, if that of z is high.
+    """
+    of_p = _fallen(readings, i, "p", "effective_rank") if readings[i].final else []
+    if not of_p:
+        return []
+    rank = measure_of(readings[i], "z", "effective_rank")
+    of_z = _below("effective_rank", "z", rank, 2 * of_p[0].threshold, "z varies along few directions too")
+    return of_p + of_z if of_z else []
+
+
 def loss_spread(readings: Sequence[Reading], i: int) -> float | None:
     """Return the range of the last losses, divided by the size of the last one or by 1 if that is larger."""
     losses = [r.loss for r in readings[max(0, i + 1 - CONSTANT_OVER) : i + 1] if r.loss is not None]
@@ -425,11 +438,15 @@ def lost_directions(readings: Sequence[Reading], i: int, floor: float = FEW) -> 
     return _below("effective_rank", "z", now, threshold, "z has lost most of its directions")
 
 
+def large_step(reading: Reading) -> list[Evidence]:
+    """Check whether a single step so far has changed the weights very much."""
+    step = reading.scalars.get("largest_step", MISSING)
+    return _above("largest_step", "weights", step, LARGE_SHARE, "one step changed the weights very much")
+
+
 def _rank_destroyed(readings: Sequence[Reading], i: int) -> list[Evidence]:
     """Check whether z has lost most of its directions in a run with very large steps."""
-    step = readings[i].scalars.get("largest_step", MISSING)
-    large = _above("largest_step", "weights", step, LARGE_SHARE, "one step changed the weights very much")
-    lost = lost_directions(readings, i, LOW_RANK)
+    lost, large = lost_directions(readings, i, LOW_RANK), large_step(readings[i])
     return lost + large if lost and large and _settled(readings, i) else []
 
 
@@ -485,6 +502,7 @@ RULES: tuple[Rule, ...] = (
     Rule("dimensional-collapse", _rank_destroyed, readings=3),
     Rule("normalisation-leak", _in_use),
     Rule("predictor-collapse", _predictor_side),
+    Rule("dimensional-collapse", _nearly_dimensional),
     Rule("constant-loss", _constant),
     Rule("unchanged-weights", _unchanged, readings=2),
     Rule("shrinking-vectors", _shrinking, readings=3),

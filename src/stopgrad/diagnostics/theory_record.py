@@ -7,7 +7,7 @@ import json
 import math
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import astuple, dataclass
+from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -193,11 +193,3 @@ def family_of(parts: Mapping[str, Any]) -> str | None:
     if not covered:
         return None
     return "naive" if predictor == "identity" or not target.get("stop_gradient", True) else str(predictor)
-
-
-def on_photographs() -> str:
-    """Return the record on photographs as a sentence, without the family whose collapse is certain."""
-    records = [record for family, record in shipped().items() if family != "naive"]
-    counts = [astuple(record.tallies.get("photographs", Tally())) for record in records]
-    total = Tally(*map(sum, zip(*counts, strict=True)))
-    return f"For deep networks with predictor and stop-gradient on photographs, the theory forecast {total}."

@@ -2,9 +2,10 @@
 
 import math
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any, Literal, NamedTuple
 
-from stopgrad.diagnostics.diagnosis import Evidence
+from stopgrad.diagnostics.diagnosis import Evidence, rank_limit
 
 SpreadVerdict = Literal["healthy", "complete-collapse", "dimensional-collapse", "diverged"]
 
@@ -19,9 +20,12 @@ SHARE_COLLAPSED, LEAST_RANK = 1 / 20, 1.5
 NEAR = 2e-3
 
 
-def rank_threshold(dim: float) -> float:
-    """Return the effective rank below which vectors of width ``dim`` have collapsed; 3.1 if ``dim`` >= 62."""
-    return min(RANK_COLLAPSED, max(LEAST_RANK, SHARE_COLLAPSED * dim))
+def rank_threshold(dim: float, count: float = math.inf) -> float:
+    """Return the effective rank below which ``count`` vectors of width ``dim`` have collapsed.
+
+    It is 3.1 for at least 8 vectors of a width of at least 62. Fewer vectors cannot have a high rank.
+    """
+    return min(RANK_COLLAPSED, max(LEAST_RANK, SHARE_COLLAPSED * dim), (count - 1) / 2)
 
 
 def judge(vectors: Mapping[str, Mapping[str, Any]], loss: float) -> tuple[SpreadVerdict, list[Evidence]]:
@@ -33,15 +37,17 @@ def judge(vectors: Mapping[str, Mapping[str, Any]], loss: float) -> tuple[Spread
 
     Args:
         vectors: measures of "z", and of "p" if there is a predictor: ``std``, ``effective_rank``, and ``dim``
-            if the vectors may be narrow.
+            and ``count`` if the vectors may be narrow or few.
         loss: the training loss at the end.
     """
     evidence = []
     for of, measures in vectors.items():
-        limits = {"std": STD_COLLAPSED, "effective_rank": rank_threshold(measures.get("dim", math.inf))}
-        for name, limit in limits.items():
-            below = measures[name] < limit
-            evidence.append(Evidence.of_vectors(name, of, measures[name], limit, below))
+        least_rank = rank_threshold(measures.get("dim", math.inf), measures.get("count", math.inf))
+        std, rank = (
+            Evidence.of_vectors(name, of, measures[name], limit, measures[name] < limit)
+            for name, limit in (("std", STD_COLLAPSED), ("effective_rank", least_rank))
+        )
+        evidence += [std, rank if rank.below else replace(rank, says=rank.says + rank_limit(measures))]
     if not all(math.isfinite(number) for number in (loss, *(e.value for e in evidence))):
         return "diverged", evidence
     of_z = {e.measure: e.below for e in evidence if e.of == "z"}

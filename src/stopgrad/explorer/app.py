@@ -31,7 +31,6 @@ from starlette.concurrency import run_in_threadpool
 from starlette.requests import Request
 from starlette.staticfiles import StaticFiles
 
-from stopgrad.diagnostics.theory_record import on_photographs
 from stopgrad.errors import UsageError
 from stopgrad.explorer.claims import Claims
 from stopgrad.explorer.first import FIRST
@@ -252,5 +251,4 @@ def _trained(view: View, claims: Claims) -> Any:
 
 def _described(view: View) -> dict[str, Any]:
     controls = [{"kind": type(control).__name__.lower(), **vars(control)} for control in view.controls]
-    record = f"This is a linear model, and no forecast for your runs. {on_photographs()}"
-    return {**vars(view), "controls": controls, "trained": bool(view.trained), "record": record}
+    return {**vars(view), "controls": controls, "trained": bool(view.trained)}

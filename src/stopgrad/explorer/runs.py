@@ -97,14 +97,14 @@ class Given:
 
     def describe(self) -> dict[str, Any]:
         """Return a summary of the run for the list of runs."""
-        from stopgrad.report.answer import accuracies, answer
+        from stopgrad.report.answer import accuracies, answer, method_name
 
         try:
             run = self.run()
             said, figures = answer(run), dict(accuracies(run))
             return {
                 "name": self.name,
-                "method": run.settings.get("method"),
+                "method": method_name(run),
                 "data": run.summary.get("data"),
                 "epoch": run.epochs[-1]["epoch"] if run.epochs else None,
                 "knn": figures.get("this encoder"),

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from stopgrad.errors import UsageError, local_input, local_output
 from stopgrad.postmortem.diagnosed import Diagnosed, DiagnosisResult, Document
+from stopgrad.report.answer import method_name
 from stopgrad.report.diagnosed import check_page, write_diagnosis
 from stopgrad.stored.run import Run, RunFolder
 
@@ -92,7 +93,7 @@ def _of_run(path: Path, key: str | None) -> Diagnosed:
             f"{path}: nothing has been measured in this run yet; wait until its first epoch has ended"
         )
     source = {
-        "kind": "run", "path": str(path), "method": run.settings.get("method"), "ended": bool(run.summary),
+        "kind": "run", "path": str(path), "method": method_name(run), "ended": bool(run.summary),
         "readings": len(run.readings), "last_step": run.readings[-1].step,
         "dims": run.diagnosis.measures.get("z", {}).get("dim"),
     }  # fmt: skip

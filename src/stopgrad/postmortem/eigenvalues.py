@@ -35,7 +35,6 @@ import numpy as np
 import torch
 
 from stopgrad.config.schema import RunSettings, validate
-from stopgrad.diagnostics.theory_record import record_of
 from stopgrad.errors import UsageError
 from stopgrad.methods.predictors import Linear, Spectral
 from stopgrad.postmortem.counterpart import (
@@ -84,8 +83,7 @@ class Unpredicted(Exception):
 def eigenvalues(run: Run, always: bool = False) -> Eigenvalues | None:
     """Return the measured and the predicted eigenvalues of a run, which may still be training.
 
-    They are predicted only if the theory beats always answering "no collapse" for deep networks with such a
-    method (:mod:`stopgrad.diagnostics.theory_record`), or with ``always``.
+    They are predicted only with ``always``: for deep networks, the theory has not forecast collapses.
 
     Returns:
         None if no row has pairs: the predictor is not a matrix, or nothing was measured yet. If files are
@@ -98,9 +96,8 @@ def eigenvalues(run: Run, always: bool = False) -> Eigenvalues | None:
     try:
         settings = _settings(run)
         relative = _ignores_lengths(settings)
-        record = record_of(run.settings)
-        if not (always or (record and record.forecasts(record.deep))):
-            raise Unpredicted("No prediction: the theory has not proved reliable for such runs, see below.")
+        if not always:
+            raise Unpredicted("No prediction was asked for.")
         start = _start(rows)
         predicted, replaced = _followed(settings, start, _an_epoch(run))
         says = _assumptions(start, replaced)
@@ -126,7 +123,7 @@ def _assumptions(start: Pairs, replaced: Sequence[Replacement]) -> str:
     words = [f"{one.part} → {one.by}" for one in replaced if one != SCHEDULE]
     swapped = f" The theory replaces some parts of the run: {'; '.join(words)}." if words else ""
     return (
-        f"Dashed: the theory's prediction. It starts at epoch {start.epoch:g}, the first with at least "
+        f"The theory's prediction starts at epoch {start.epoch:g}, the first with at least "
         f"{ALIGNED:.0%} of the projections' correlation F in the predictor's directions "
         f"({start.alignment:.0%}). The theory assumes that only the last linear layer of the projector "
         f"learns, that the input of this layer does not change, and that directions do not mix.{swapped}"

@@ -17,6 +17,7 @@ from stopgrad.stored.run import Run
 
 Tone = Literal["good", "bad", "open", "none"]
 NO_FAULT = "no fault found"
+NOT_FINITE = "the vectors contain NaN or infinity."
 MEANING = {
     "healthy": "The spread and the rank of the vectors are above the thresholds for a collapse.",
     "complete-collapse": "All images get nearly the same vector.",
@@ -28,18 +29,18 @@ MEANING = {
     "identical-views": "Both views of each image are the same picture.",
     "normalisation-leak": "Only batch normalisation keeps the vectors of the images apart.",
     "dead-projector": "The projector outputs only zeros, or no gradient reaches it.",
-    "nan-ahead": "The vectors grow faster and faster, and will soon be infinite.",
-    "constant-loss": "The loss does not change: nothing is being learned.",
+    "nan-ahead": "The vectors grow so fast that they will overflow if this goes on.",
+    "constant-loss": "The loss does not change.",
     "reversed-loss": "The loss pushes the two views of an image apart. It should bring them together.",
     "old-gradients": "The gradients of earlier steps are not deleted, so they add up.",
     "untrained-part": "One part of the network does not learn, but the others do.",
     "evaluation-mode": "The network is trained in evaluation mode.",
     "unchanged-weights": "The training has hardly changed the weights.",
     "noisy-views": "The network sees only noise in place of the images.",
-    "shrinking-vectors": "The loss falls only because all vectors become shorter.",
+    "shrinking-vectors": "The vectors become shorter, and two views of an image become less alike.",
     "unrelated-views": "The network finds nothing that two views of an image have in common.",
-    "nothing-learned": "Measured without labels, the latest weights are worse than those before training.",
-    "colour-shortcut": "The encoder tells images apart by their colours. It has learned little about shapes.",
+    "nothing-learned": "The latest weights are worse than those before training.",
+    "colour-shortcut": "The colours of the images explain most of what the encoder has learned.",
     "too-few-images": "There are too few images to judge the encoder.",
 }
 """What each verdict means, for the user."""
@@ -117,7 +118,9 @@ def answer(run: Run) -> Answer:
     if kept:
         return Answer("open", NO_FAULT, "Training did not clearly improve the encoder.", learned)
     if better is False:
-        return Answer("open", NO_FAULT, _not_better(run), learned)
+        return Answer("open", NO_FAULT, "The encoder is no better than before training.", learned)
+    if any(change.rose and change.measure != "quality" for change in run.changes_with(run.summary)):
+        return Answer("good", NO_FAULT, "The encoder has learned from your images.", learned)
     if finite(run.summary.get("quality")):
         return Answer("none", NO_FAULT, "It is not clear how much the encoder has learned.", learned)
     return Answer("none", NO_FAULT, "How much the encoder has learned was not measured.", learned)
@@ -180,6 +183,22 @@ def student_command(run: Run, folder: str) -> str:
     )
 
 
+def is_labelled(run: Run) -> bool:
+    """Whether the test images of a run have labels, even if no accuracy could be measured at its end."""
+    return run.evaluation is not None and run.evaluation.labels is not None and not run.adapted
+
+
+def method_name(run: Run) -> str:
+    """Return the name of a run's method. If the settings restore what the name says it lacks, add that."""
+    name = str(run.summary.get("method") or run.settings.get("method") or "run")
+    target, predictor = _part(run.settings, "target"), _part(run.settings, "predictor")
+    if name.endswith("-nosg") and target and target.get("stop_gradient", True):
+        return f"{name}, but with stop-gradient"
+    if name.endswith("-np") and predictor.get("kind", "identity") != "identity":
+        return f"{name}, but with a predictor"
+    return name
+
+
 def finite(value: Any) -> TypeGuard[float]:
     """Whether a value of a JSON file is a finite number."""
     return isinstance(value, int | float) and not isinstance(value, bool) and math.isfinite(value)
@@ -193,7 +212,7 @@ def _part(summary: Mapping[str, Any], name: str) -> Mapping[str, Any]:
 
 def _why(found: Diagnosis) -> str:
     since = "" if found.first_bad_step is None else f"This began at step {found.first_bad_step:,}. "
-    return since + (f"Cause: {found.cause}." if found.cause else "")
+    return (since + (f"Cause: {found.cause}." if found.cause else "")).strip()
 
 
 def _learned(run: Run) -> str:
@@ -274,6 +293,8 @@ def _gained(run: Run) -> str:
         return ""
     (name, figures), now = run.before, summary.get("knn")
     before = figures.get("knn")
+    if not finite(now) and is_labelled(run):
+        return f"No accuracy was measured: {NOT_FINITE}"
     if not finite(now):
         return _quality(run) + (
             "Accuracy needs labels: a folder for each class, or --labels FILE. Without labels, look at "
@@ -285,6 +306,8 @@ def _gained(run: Run) -> str:
     if summary.get("exported") == "start":
         return f"{says}."
     if not finite(before):
+        if changes := " and ".join(map(str, run.changes_with(summary))):
+            return f"{says}. During the training, {changes}."
         return f"{says}. The untrained encoder was not measured (evaluation.control is off)."
     gain, ends = 100 * (now - before), _part(summary, "learned").get("interval")
     than = "the start had" if name == "the start" else "before training"
@@ -293,32 +316,11 @@ def _gained(run: Run) -> str:
     return f"{says}. That is {compared}{sure}. {_probe_fall(run)}".rstrip()
 
 
-def _not_better(run: Run) -> str:
-    """Return the headline for an encoder without a clear gain. It names a clear loss of accuracy."""
-    ends = _part(run.summary, "learned").get("interval")
-    if finite(run.summary.get("knn")) and ends and ends[1] < 0:
-        return "The encoder is worse than before training."
-    if _probe_fall(run):
-        return "With a linear classifier, the encoder is worse than before training."
-    return "The encoder is no better than before training."
-
-
 def _probe_fall(run: Run) -> str:
-    """Describe a clear fall of the linear probe's accuracy; empty if there is none.
-
-    A summary does not say which images were right, so the two accuracies count as independent samples.
-    """
-    now, before = run.summary.get("linear_probe"), run.before[1].get("linear_probe")
-    tested = run.summary.get("test_images") or _part(_part(run.summary, "read"), "splits").get("test")
-    if not (finite(now) and finite(before) and tested):
-        return ""
-    pooled = (now + before) / 2
-    standard_error = math.sqrt(2 * pooled * (1 - pooled) / tested)
-    if before - now <= 1.96 * standard_error:
-        return ""
-    return (
-        f"The accuracy of a linear classifier fell from {100 * before:.1f} to {100 * now:.1f} % "
-        f"on {tested:,} test images."
+    """Describe a clear fall of the exported encoder's linear probe; empty if there is none."""
+    changes = [] if run.summary.get("exported") == "best" else run.changes_with(run.summary)
+    return "".join(
+        f"During the training, {one}." for one in changes if one.measure == "linear_probe" and one.fell
     )
 
 

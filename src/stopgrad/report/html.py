@@ -9,12 +9,12 @@ from pathlib import Path
 
 from stopgrad._utils.files import JsonObject
 from stopgrad.report import adapted, diagnosed, sections
+from stopgrad.report.answer import method_name
 from stopgrad.report.data import what_was_read
 from stopgrad.report.figures import curves, embedding, spectra
 from stopgrad.report.figures.eigenvalues import Eigenvalues, draw_eigenvalues
 from stopgrad.report.figures.style import as_number
 from stopgrad.report.finetuned import NO_ACCURACY
-from stopgrad.report.forecast import forecast
 from stopgrad.report.page import (
     MOST_STEPS,
     NOTHING,
@@ -48,7 +48,7 @@ def write_report(run: Path, eigenvalues: Eigenvalues | None = None) -> Path:
 
 def render(run: Run, eigenvalues: Eigenvalues | None = None) -> str:
     """The whole page as text; the same files give the same text."""
-    title = f"{sections.text(run.summary.get('method', 'run'))} on {sections.text(run.summary.get('data'))}"
+    title = f"{sections.text(method_name(run))} on {sections.text(run.summary.get('data'))}"
     whole = parts(run, eigenvalue_panels(eigenvalues), embedding_map(run.evaluation))
     return frame(title, *whole, _footer(run))
 
@@ -70,7 +70,6 @@ def parts(run: Run, eigenvalues: str, drawn_map: str) -> tuple[str, tuple[str, .
         own = (
             section("evidence", "Why this verdict", _reasons(run) + sections.final_measures(run)),
             section("charts", "Training", f'<div class="charts">{"".join(_charts(run, eigenvalues))}</div>'),
-            forecast(run),
         )
     both = run.neighbours
     nearest = sections.neighbour_grid(run.evaluation) if both is None else sections.side_by_side(both)
@@ -92,7 +91,8 @@ def _reasons(run: Run) -> str:
 
 
 def _charts(run: Run, eigenvalues: str) -> list[str]:
-    epochs, columns = thin(run.epochs, MOST_STEPS), thin(run.epochs, MOST_COLUMNS)
+    rows = curves.to_the_end(run.epochs, run.summary)
+    epochs, columns = thin(rows, MOST_STEPS), thin([row for row in rows if "z" in row] or rows, MOST_COLUMNS)
     reasons = [] if run.diagnosis is None else [asdict(item) for item in run.diagnosis.evidence]
     measures = {
         key: panel(one.heading, curves.measure(epochs, key, reasons), one.reading)
@@ -113,8 +113,8 @@ def _charts(run: Run, eigenvalues: str) -> list[str]:
             "Accuracy",
             curves.accuracy(epochs),
             "On validation images, during the training. To save time, neighbours are searched in only some "
-            "of the training images, so the final accuracy is usually higher. The verdict does not use it: "
-            "a collapsed encoder can still be better than chance.",
+            "of the training images, so the final accuracy is usually higher. Even a collapsed encoder can "
+            "be better than chance.",
             NO_ACCURACY if run.is_finetuned else "No accuracy was measured: the images have no labels.",
         ),
         panel(
@@ -166,14 +166,10 @@ def eigenvalue_panels(course: Eigenvalues | None) -> str:
         )
         return f"<figure><h3>{EIGENVALUES}</h3>{sections.note(nothing)}</figure>"
     first, last = course.alignment
-    of_p = (
-        "Solid: the largest eigenvalues p_j of the predictor's matrix (its symmetric part) after each epoch. "
-        f"{course.says}"
-    )
+    of_p = "The largest eigenvalues p_j of the predictor's matrix (its symmetric part) after each epoch."
     of_s = (
-        "Solid: how strong the projections z of validation images are in the same directions (F = E[z zᵀ], "
-        f"batch norm in training mode). {first:.0%} of F lay in these directions at first, {last:.0%} at the "
-        f"end.{'' if course.predicted is None else ' Dashed: as in the chart before.'}"
+        "How strong the projections z of validation images are in the same directions (F = E[z zᵀ], batch "
+        f"norm in training mode). {first:.0%} of F lay in these directions at first, {last:.0%} at the end."
     )
     return panel(EIGENVALUES, draw_eigenvalues(course, "p"), of_p) + panel(
         "Eigenvalues of F in the same directions", draw_eigenvalues(course, "s"), of_s

@@ -51,7 +51,7 @@ SKIPPED_SHOWN = 200
 def header(run: Run) -> str:
     """Return the first screen: the verdict, accuracies, a few nearest neighbours, and what to do next."""
     said, steps = answer.answer(run), answer.next_steps(run)
-    what = f"{text(run.summary.get('method', run.settings.get('method', 'run')))} on {_data(run)}"
+    what = f"{text(answer.method_name(run))} on {_data(run)}"
     return (
         f'<p class="note about">{what}</p>'
         f'<h1><span class="badge {said.tone}">{escape(said.verdict)}</span> {escape(said.headline)}</h1>'
@@ -165,6 +165,10 @@ def key_figures(run: Run) -> str:
             rows.append([name, percent(now), percent(then), gain])
     if not rows and run.is_finetuned:
         return note(NO_ACCURACY)
+    if not rows and answer.is_labelled(run):
+        return note(f"No accuracy was measured: {answer.NOT_FINITE}")
+    if not rows and not run.summary:
+        return note("The accuracy is measured at the end of the run, if the images have labels.")
     if not rows:
         return note(
             "No accuracy was measured: "

@@ -13,8 +13,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from stopgrad._utils.files import JsonObject, json_lines
-from stopgrad.diagnostics.diagnosis import Diagnosis, Reading
-from stopgrad.diagnostics.doctor import examine
+from stopgrad.diagnostics.before_after import Change, changes_on_test, changes_on_validation, clear_losses
+from stopgrad.diagnostics.diagnosis import COLLAPSES, Diagnosis, Reading
+from stopgrad.diagnostics.doctor import examine, failure
+from stopgrad.diagnostics.remedies import SUSPECTED
 from stopgrad.diagnostics.rules import SETTLED_AFTER
 from stopgrad.diagnostics.series import Series, evidence_series
 from stopgrad.errors import UsageError, local_input
@@ -203,11 +205,7 @@ class Run:
         """
         if self.adapted:
             return "frozen network alone", self.summary.get("start") or {}
-        names = {"untrained": "untrained encoder", "start": "the start"}
-        for key, name in names.items():
-            if isinstance(figures := self.summary.get(key), Mapping) and figures != self.teacher:
-                return name, figures
-        return names["untrained"], {}
+        return _baseline(self.summary)
 
     @property
     def teacher(self) -> JsonObject:
@@ -296,7 +294,43 @@ class Run:
     @cached_property
     def diagnosis(self) -> Diagnosis | None:
         """What is wrong with the run, if anything; None while there are no readings."""
-        return self.examined(self.readings) if self.readings else None
+        return self.diagnosis_with(self.summary) if self.readings else None
+
+    def diagnosis_with(self, summary: JsonObject) -> Diagnosis:
+        """Return the diagnosis of the run if it ends with this summary.
+
+        A run that was stopped for a collapse keeps that verdict, also if the final measures are just above
+        their thresholds. A run without another fault has learned nothing if it ends clearly below its start.
+        """
+        readings = self.readings_with(summary)
+        found = self.examined(readings)
+        if self._stopped_for is not None and found.verdict not in (*COLLAPSES, "diverged"):
+            return replace(self._stopped_for, measures=found.measures)
+        if found.verdict == "healthy" and (losses := clear_losses(self.changes_with(summary))):
+            return failure("nothing-learned", losses, readings, self.facts)
+        return found
+
+    def changes_with(self, summary: JsonObject) -> list[Change]:
+        """Compare the last weights of an ended `pretrain` with the first: on test images if both were."""
+        if not summary or self.adapted or self.is_finetuned:
+            return []
+        tested = summary.get("test_images") or ((summary.get("read") or {}).get("splits") or {}).get("test")
+        tested = tested or (len(self.evaluation.ids) if self.evaluation else 0)
+        if before := _baseline(summary)[1]:
+            if summary.get("exported") in ("start", "best"):
+                return changes_on_test(before, summary.get("trained") or {}, tested, {})
+            return changes_on_test(before, summary, tested, summary.get("learned") or {})
+        most = self.settings.get("evaluation", {}).get("images", tested)
+        return changes_on_validation(self.epochs, min(most, tested))  # both parts have about one size
+
+    @cached_property
+    def _stopped_for(self) -> Diagnosis | None:
+        """The collapse that has ended the training, if the settings ask to stop at one."""
+        if self.settings.get("on_collapse") != "stop" or not self.monitored:
+            return None
+        found = examine(self.monitored, self.facts)
+        evidence = tuple(replace(one, says=f"on the last batch, {one.says}") for one in found.evidence)
+        return replace(found, evidence=evidence) if found.verdict in COLLAPSES else None
 
     def examined(self, readings: Sequence[Reading]) -> Diagnosis:
         """Return the doctor's verdict on readings. Its causes and remedies apply only to a training."""
@@ -305,7 +339,7 @@ class Run:
         if self.facts.get("blank"):
             return replace(examine(readings, {"blank": True}), first_bad_step=None)
         found = examine(readings, {"few_images": self.facts.get("few_images")})
-        cause = "there are very few test images, or they differ in only a few ways"
+        cause = f"{SUSPECTED} that there are very few test images, or that they differ in only a few ways"
         return (
             found
             if found.verdict in ("healthy", "too-few-images")
@@ -316,12 +350,17 @@ class Run:
         """What was wrong with the run after ``step`` steps, if anything; None if nothing was measured by
         then."""
         readings = [reading for reading in self.monitored if (reading.step or 0) <= step]
+        if readings and len(readings) == len(self.monitored) and self.summary.get("diverged_at_step") is None:
+            return self.diagnosis
         return examine(readings, self.facts) if readings else None
 
     @cached_property
     def series(self) -> tuple[Series, ...]:
         """The measures behind the diagnosis, over the steps of the run."""
-        return () if self.diagnosis is None else tuple(evidence_series(self.readings, self.diagnosis))
+        if self.diagnosis is None:
+            return ()
+        stopped = self._stopped_for is not None and self._stopped_for.evidence == self.diagnosis.evidence
+        return tuple(evidence_series(self.monitored if stopped else self.readings, self.diagnosis))
 
     def readings_with(self, summary: JsonObject) -> tuple[Reading, ...]:
         """Return the readings, completed with the final measures in ``summary``.
@@ -345,6 +384,8 @@ class Run:
         if nodes:
             last = readings[-1]
             both = {name: {**last.nodes.get(name, {}), **final} for name, final in nodes.items()}
+            for measures in both.values():
+                measures.pop("count", None)  # that of the batch
             readings[-1] = replace(last, nodes={**last.nodes, **both}, final=True)
         return tuple(readings)
 
@@ -365,6 +406,15 @@ class Run:
 
     def _of_kind(self, kind: str) -> tuple[JsonObject, ...]:
         return tuple(row for row in self.rows if row["kind"] == kind)
+
+
+def _baseline(summary: JsonObject) -> tuple[str, JsonObject]:
+    """Return `Run.before` of a training."""
+    names = {"untrained": "untrained encoder", "start": "the start"}
+    for key, name in names.items():
+        if isinstance(figures := summary.get(key), Mapping) and figures != (summary.get("teacher") or {}):
+            return name, figures
+    return names["untrained"], {}
 
 
 def changes_since(before: JsonObject, now: JsonObject, step: int, warm: bool) -> dict[str, float]:

@@ -113,8 +113,7 @@ def evaluate_run(
         return {}
     run = Run(folder.path)
     ended = {"loss": loss, "diverged_at_step": diverged_at, **nodes}
-    diagnosis = run.examined(run.readings_with(ended))
-    exported = _best(probed, judged, diagnosis.verdict, dataset, own, device)
+    exported = _best(probed, judged, run.diagnosis_with(ended).verdict, dataset, own, device)
     pictures = materialise(dataset.test, SHOWN, embedder.size)
     embedding = _embedding(learners[exported], probed[exported], replace(embedder, shares=ALONE), pictures)
     finite = bool(torch.isfinite(embedding.h).all())
@@ -154,6 +153,7 @@ def evaluate_run(
         raw_pixels=None if pixels is None else {"knn": pixels.knn},
     )
     scores = {k: value for k, value in figures[exported].items() if k in (*ACCURACIES, *BALANCED, "quality")}
+    diagnosis = run.diagnosis_with({**scores, **outcome, **nodes})
     summary = write_summary(
         folder, settings, dataset, figures=scores, nodes=nodes, diagnosis=diagnosis, outcome=outcome
     )

@@ -26,7 +26,7 @@ export class Dynamics {
     this.root.replaceChildren(
       this.tabs(),
       make("section", {}, make("h1", { textContent: this.view.title }), make("p", { textContent: this.view.about }),
-        make("p", { className: "note", textContent: this.view.record })),
+        make("p", { className: "note", textContent: "This is a linear model, and no forecast for your runs." })),
       make("div", { className: "lab" }, form, make("div", {}, this.regime, this.charts, this.measured)),
     );
     this.keepApart();

@@ -75,7 +75,14 @@ COMPARED = {
     **{name: one.heading for name, one in MEASURES.items()},
 }
 """Measures by which runs are compared, with their headings."""
-DASHES = ("solid", "dash", "dot")
+DASHES = ("solid", "dash", "dot", "dashdot", "longdash", "longdashdot")
+
+
+def to_the_end(epochs: Sequence[JsonObject], summary: JsonObject) -> Sequence[JsonObject]:
+    """Return the epoch rows. If a run was stopped between two evaluations, the last gets its final nodes."""
+    if not epochs or "z" in epochs[-1] or summary.get("diverged_at_step") is not None:
+        return epochs
+    return [*epochs[:-1], {**epochs[-1], **{node: summary[node] for node in NODES if node in summary}}]
 
 
 def loss(steps: Sequence[JsonObject], epochs: Sequence[JsonObject]) -> Figure:
@@ -140,10 +147,11 @@ def single(rows: Sequence[JsonObject], key: str, name: str, axis: str, **look: A
     return figure
 
 
-def comparison(runs: Mapping[str, Sequence[JsonObject]], name: str) -> Figure:
+def comparison(runs: Mapping[str, Sequence[JsonObject]], name: str, among: Sequence[str] = ()) -> Figure:
     """Draw one of `COMPARED` over epochs, with a line for each run; `UsageError` for an unknown measure.
 
-    ``runs`` is name -> epoch rows. Measures of vectors are those of z in evaluation mode.
+    ``runs`` is name -> epoch rows. Measures of vectors are those of z in evaluation mode. A run's colour
+    follows from its place ``among`` all runs, so that it does not depend on which others are drawn.
     """
     if name not in COMPARED:
         raise unknown("measure", name, list(COMPARED))
@@ -153,8 +161,9 @@ def comparison(runs: Mapping[str, Sequence[JsonObject]], name: str) -> Figure:
         "loss": "loss (as each method defines it)",
     }
     figure = empty_figure("epoch", titles.get(name) or MEASURES[name].axis, height=420)
-    for i, (run, epochs) in enumerate(runs.items()):
-        turn, place = divmod(i, len(CLASS_COLOURS))
+    figure.layout.showlegend = True  # also of a single run
+    for run, epochs in runs.items():
+        turn, place = divmod(list(among or runs).index(run), len(CLASS_COLOURS))
         line(
             figure, epochs, [name] if name in titles else ["z", name], escaped(run), CLASS_COLOURS[place],
             dash=DASHES[turn % len(DASHES)], scale=100 if name == "knn" else 1,
@@ -175,8 +184,12 @@ def line(
     scale: float = 1,
     hover: str = "%{y:.4g}",
 ) -> None:
-    """Draw the values under `keys` of the rows over epochs, if any is finite. Other values become gaps."""
-    series = [(row["epoch"], scale * as_number(value_at(row, keys))) for row in rows if "epoch" in row]
+    """Draw the values under `keys` of the rows over epochs, if any is finite.
+
+    The line passes over rows in which nothing was measured. Values that are not finite become gaps.
+    """
+    measured = (row for row in rows if "epoch" in row and keys[0] in row)
+    series = [(row["epoch"], scale * as_number(value_at(row, keys))) for row in measured]
     finite = sum(math.isfinite(value) for _, value in series)
     if finite == 0:
         return

@@ -1,7 +1,7 @@
-"""The predictor's eigenvalues p_j and the correlation's s_j over epochs, with theory's predictions."""
+"""The predictor's eigenvalues p_j and the correlation's s_j over epochs."""
 
 from dataclasses import dataclass
-from typing import Any, Literal
+from typing import Literal
 
 import numpy as np
 from numpy.typing import NDArray
@@ -10,7 +10,6 @@ from stopgrad.report.figures.embedding import CLASS_COLOURS
 from stopgrad.report.figures.style import GREY, MOST_MARKERS, Figure, empty_figure
 
 COLOURS = tuple(colour for colour in CLASS_COLOURS if colour != GREY)[:8]
-"""Colours of the pairs; grey is for the legend."""
 DRAWN = len(COLOURS)
 Side = Literal["p", "s"]
 TITLES: dict[tuple[Side, bool], str] = {
@@ -38,7 +37,7 @@ class Path:
 
 @dataclass(frozen=True, eq=False)
 class Eigenvalues:
-    """The eigenvalues of a run, as they are drawn.
+    """The eigenvalues of a run. Reports draw only the measured ones.
 
     Attributes:
         measured: measured values, the largest p first at every epoch.
@@ -57,29 +56,18 @@ class Eigenvalues:
 
 
 def draw_eigenvalues(course: Eigenvalues, side: Side) -> Figure:
-    """Draw the `DRAWN` largest pairs: p linear, s logarithmic; measured solid, predicted dashed."""
-    figure = empty_figure("epoch", TITLES[side, course.relative], height=360)
-    lines: list[tuple[Path, str, dict[str, Any]]] = [(course.measured, "", {"width": 2})]
-    if course.predicted is not None:
-        lines.append((course.predicted, " predicted", {"width": 1.5, "dash": "dash"}))
-    for j, colour in enumerate(COLOURS):
-        for path, what, look in lines:
-            if j < path.p.shape[1]:
-                figure.add_scatter(
-                    x=path.epochs,
-                    y=_drawable(getattr(path, side)[:, j], side),
-                    mode="lines" if what or len(path.epochs) > MOST_MARKERS else "lines+markers",
-                    name=f"{j + 1}{what}",
-                    legendgroup=f"{j + 1}",
-                    showlegend=not what,
-                    line={"color": colour, **look},
-                    marker={"size": 4},
-                    hovertemplate=(
-                        f"epoch %{{x:.3g}}: {side}<sub>{j + 1}</sub> = %{{y:.3g}}{what}<extra></extra>"
-                    ),
-                )
-    if course.predicted is not None:
-        _draw_key(figure)
+    """Draw the `DRAWN` largest measured pairs: p on a linear axis, s on a logarithmic one."""
+    figure, path = empty_figure("epoch", TITLES[side, course.relative], height=360), course.measured
+    for j, colour in enumerate(COLOURS[: path.p.shape[1]]):
+        figure.add_scatter(
+            x=path.epochs,
+            y=_drawable(getattr(path, side)[:, j], side),
+            mode="lines" if len(path.epochs) > MOST_MARKERS else "lines+markers",
+            name=f"{j + 1}",
+            line={"color": colour, "width": 2},
+            marker={"size": 4},
+            hovertemplate=f"epoch %{{x:.3g}}: {side}<sub>{j + 1}</sub> = %{{y:.3g}}<extra></extra>",
+        )
     figure.update_layout(hovermode="closest", legend={"title": {"text": "j"}})
     if side == "s":
         figure.update_yaxes(type="log", exponentformat="power", dtick=1, range=_range(course))
@@ -93,21 +81,9 @@ def _drawable(values: NDArray[np.float64], side: Side) -> NDArray[np.float32]:
 
 
 def _range(course: Eigenvalues) -> list[float] | None:
-    """Return the axis range in decades. Predictions do not extend it downwards, since they may go to zero."""
+    """Return the axis range in decades."""
     values = course.measured.s[:, :DRAWN]
     values = values[np.isfinite(values) & (values > 0)]
     if not values.size:
         return None
-    tops = [values.max()]
-    if course.predicted is not None:
-        tops.append(np.nanmax(course.predicted.s[:, :DRAWN], initial=values.max()))
-    return [float(np.log10(values.min()) - 0.5), float(np.log10(max(tops)) + 0.2)]
-
-
-def _draw_key(figure: Figure) -> None:
-    """Add a legend for solid and dashed lines."""
-    for name, dash in (("measured", "solid"), ("predicted", "dash")):
-        figure.add_scatter(
-            x=[None], y=[None], mode="lines", name=name, line={"color": GREY, "width": 2, "dash": dash},
-            hovertemplate="<extra></extra>",
-        )  # fmt: skip
+    return [float(np.log10(values.min()) - 0.5), float(np.log10(values.max()) + 0.2)]

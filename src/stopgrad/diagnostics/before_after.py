@@ -1,0 +1,106 @@
+"""Compare the encoder at the end of a run with the same encoder before the training."""
+
+import math
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple
+
+from stopgrad.diagnostics.diagnosis import Evidence
+from stopgrad.diagnostics.rules import QUALITY_LOST
+
+NAMES = {
+    "knn": "the kNN accuracy",
+    "linear_probe": "the accuracy of a linear classifier",
+    "quality": "the quality without labels",
+}
+Row = Mapping[str, Any]
+
+
+class Change(NamedTuple):
+    """One of the measures in `NAMES`, before and after the training.
+
+    Attributes:
+        images: "test" or "validation".
+        margin: the largest difference that can be chance.
+    """
+
+    measure: str
+    images: str
+    before: float
+    after: float
+    margin: float
+
+    @property
+    def fell(self) -> bool:
+        """Whether the measure is clearly lower than before."""
+        return self.after < self.before - self.margin
+
+    @property
+    def rose(self) -> bool:
+        """Whether the measure is clearly higher than before."""
+        return self.after > self.before + self.margin
+
+    def __str__(self) -> str:
+        scale, unit = (1, "bits") if self.measure == "quality" else (100, "%")
+        way = "fell" if self.after < self.before else "rose"
+        return (
+            f"{NAMES[self.measure]} {way} from {scale * self.before:.1f} to {scale * self.after:.1f} {unit} "
+            f"on {self.images} images"
+        )
+
+
+def changes_on_test(before: Row, after: Row, images: int, gain: Row) -> list[Change]:
+    """Return the changes of the accuracies on test images, or without labels that of the quality.
+
+    Args:
+        before, after: the figures of both encoders.
+        images: number of test images.
+        gain: the entry ``learned`` of a summary, if it compares these two encoders; else empty. Its interval
+            pairs the images, so it is narrower than one from the two figures alone.
+    """
+    found = _changes(before, after, "test", images)
+    if found and (ends := gain.get("interval")) and all(map(_is_number, ends)):
+        first = found[0]
+        difference = first.after - first.before
+        margin = ends[1] - difference if difference < 0 else difference - ends[0]
+        found[0] = first._replace(margin=max(margin, 0.0))
+    return found
+
+
+def changes_on_validation(epochs: Sequence[Row], images: int) -> list[Change]:
+    """Return the change from epoch 0 to the last evaluated epoch, on so many validation images."""
+    evaluated = [row for row in epochs if "knn" in row or "quality" in row]
+    if len(evaluated) < 2 or evaluated[0]["epoch"] != 0:
+        return []
+    return _changes(evaluated[0], evaluated[-1], "validation", images)
+
+
+def clear_losses(changes: Sequence[Change]) -> tuple[Evidence, ...]:
+    """Return the evidence that the training has made the encoder worse; none if the first measure rose."""
+    if changes and changes[0].rose:
+        return ()
+    return tuple(
+        Evidence(one.measure, "h", one.after, one.before - one.margin, True, str(one))
+        for one in changes
+        if one.fell
+    )
+
+
+def _changes(before: Row, after: Row, part: str, images: int) -> list[Change]:
+    known = [name for name in NAMES if _is_number(before.get(name)) and _is_number(after.get(name))]
+    if known == ["quality"]:
+        return [Change("quality", part, before["quality"], after["quality"], QUALITY_LOST)]
+    return [
+        Change(name, part, before[name], after[name], _chance(before[name], after[name], images))
+        for name in known
+        if name != "quality"
+    ]
+
+
+def _chance(first: float, second: float, images: int) -> float:
+    """Return half the width of the 95 % interval of the difference of two independent accuracies."""
+    pooled = (first + second) / 2
+    return 1.96 * math.sqrt(2 * pooled * (1 - pooled) / images) if images else math.inf
+
+
+def _is_number(value: Any) -> bool:
+    return isinstance(value, int | float) and math.isfinite(value)

@@ -1,0 +1,146 @@
+"""A run that collapsed or ends below its start has a fault wherever it is shown, and a cause is not made up."""
+
+import json
+
+import pytest
+from typer.testing import CliRunner
+
+import stopgrad as sg
+from stopgrad._utils.files import to_json
+from stopgrad.cli import app
+from stopgrad.cli.summary import summary_lines
+from stopgrad.config.resolve import resolve
+from stopgrad.diagnostics import Reading, examine, remedies
+from stopgrad.diagnostics.series import evidence_series
+from stopgrad.explorer.runs import Given
+from stopgrad.report import sections
+from stopgrad.report.answer import NO_FAULT, answer, method_name
+from stopgrad.stored.run import Run
+
+
+def node(rank):
+    return {"std": 0.6, "effective_rank": rank, "dim": 64}
+
+
+def stored(folder, ranks=(30, 20), final=(20, 20), epochs=(), settings=None, **summary):
+    """An ended run whose summary says "healthy". ``final`` are the ranks of z and p on test images."""
+    rows = [
+        {"kind": "step", "step": 20 * i, "epoch": i, "reading": {"nodes": {"z": node(rank)}, "scalars": {}}}
+        for i, rank in enumerate(ranks, start=1)
+    ]
+    rows += [{"kind": "epoch", "step": 40 * i, "epoch": 2 * i, **row} for i, row in enumerate(epochs)]
+    z, p = map(node, final)
+    nodes = {"z": z, "p": p, "z_train": z, "p_train": p}
+    summary = {
+        "run": str(folder),
+        "verdict": "healthy",
+        "skipped": [],
+        "test_images": 1024,
+        **nodes,
+        **summary,
+    }
+    (folder / "metrics.jsonl").write_text("".join(to_json(row) + "\n" for row in rows))
+    (folder / "config.yaml").write_text(resolve({"method": "simsiam", **(settings or {})}).to_yaml())
+    (folder / "summary.json").write_text(to_json(summary))
+    return Run(folder)
+
+
+def paired(measure, before, after, half):
+    gain = after - before
+    learned = {"interval": [gain - half, gain + half], "better": gain > half}
+    return {measure: after, "untrained": {measure: before}, "learned": learned}
+
+
+STOPPED = {"ranks": (30, 2.6, 3.07), "final": (3.6, 3.6)}
+KEPT = {"knn": 0.8, "start": {"knn": 0.8}, "exported": "start"}
+CASES = {
+    "stopped for a collapse": ("dimensional-collapse", {**STOPPED, "settings": {"on_collapse": "stop"}}),
+    "one low batch, not stopped": ("healthy", STOPPED),
+    "p is low, and z nearly": ("dimensional-collapse", {"final": (3.5, 2.7)}),
+    "only p is low": ("healthy", {"final": (16, 2.7)}),
+    "kNN fell": ("nothing-learned", paired("knn", 0.67, 0.64, 0.02)),
+    "kNN fell by chance": ("healthy", paired("knn", 0.67, 0.66, 0.02)),
+    "quality fell": ("nothing-learned", paired("quality", 3.0, 2.8, 0.1)),
+    "quality fell by chance": ("healthy", paired("quality", 3.0, 2.5, 0.6)),
+    "no interval was stored": ("nothing-learned", {"knn": 0.41, "untrained": {"knn": 0.67}}),
+    "few test images": ("healthy", {"knn": 0.41, "untrained": {"knn": 0.67}, "test_images": 10}),
+    "no control": ("nothing-learned", {"knn": 0.41, "epochs": ({"knn": 0.54}, {"knn": 0.3})}),
+    "no control, no labels": ("nothing-learned", {"epochs": ({"quality": 3.0}, {"quality": 2.0})}),
+    "the start was kept": ("nothing-learned", {**KEPT, "trained": {"knn": 0.5}}),
+    "the start was kept by a hair": ("healthy", {**KEPT, "trained": {"knn": 0.79}}),
+}
+
+
+@pytest.mark.parametrize("case", CASES)
+def test_every_place_gives_the_same_verdict_on_a_stored_run(case, tmp_path):
+    verdict, content = CASES[case]
+    run = stored(tmp_path, **content)
+    words = NO_FAULT if verdict == "healthy" else verdict
+    assert sg.diagnose(tmp_path)["verdict"] == run.diagnosis_at(10_000).verdict == verdict
+    assert Given("run", tmp_path).describe()["verdict"] == words
+    assert summary_lines(run.summary)[0].startswith(words)
+    header = sections.header(run)
+    assert f">{words}<" in header
+    assert ("stopgrad export" in header) == (verdict == "healthy")
+    result = CliRunner().invoke(app, ["diagnose", str(tmp_path), "--fail-on-collapse"])
+    assert result.exit_code == (verdict != "healthy")
+
+
+def test_the_chart_of_a_stopped_run_ends_below_the_threshold(tmp_path):
+    (rank,) = stored(tmp_path, **CASES["stopped for a collapse"][1]).series
+    assert rank.values[-1] == 3.07 < rank.threshold
+
+
+@pytest.mark.parametrize(("method", "change", "name"), [
+    ("simsiam-nosg", {}, "simsiam-nosg"),
+    ("simsiam-nosg", {"target": {"stop_gradient": True}}, "simsiam-nosg, but with stop-gradient"),
+    ("simsiam-nosg", {"target": {"kind": "ema", "tau": 0.99}}, "simsiam-nosg, but with stop-gradient"),
+    ("simsiam-np", {}, "simsiam-np"),
+    ("simsiam-np", {"predictor": {"kind": "mlp"}}, "simsiam-np, but with a predictor"),
+])  # fmt: skip
+def test_a_repaired_run_is_not_listed_as_the_broken_method(method, change, name, tmp_path):
+    run = stored(tmp_path, settings={"method": method, **change})
+    assert method_name(run) == Given("run", tmp_path).describe()["method"] == name
+
+
+def test_a_cause_is_measured_or_says_that_it_is_not():
+    measured = {remedies.THROWN, remedies.LARGE_STEPS, remedies.NOT_TAUGHT, remedies.NOT_HELD}
+    for cause in remedies.FIRST.keys() - measured:
+        assert "the linear model predicts" in cause or cause.startswith("not measured"), cause
+
+
+@pytest.mark.parametrize(("step", "cause"), [(0.3, remedies.LARGE_STEPS), (1.5, remedies.THROWN)])
+def test_a_large_step_as_the_cause_has_its_chart(step, cause):
+    readings = [Reading(i, {"z": node(1.2)}, -0.5, {"largest_step": step * i}) for i in (0, 1)]
+    found = examine(readings)
+    assert found.cause == cause
+    assert evidence_series(readings, found)[-1].values == (0, step)
+
+
+def test_an_encoder_that_no_optimiser_updates_is_not_blamed_on_a_predictor_without_a_gradient():
+    scalars = {"moved_encoder": 0.0, "gradient_norm_encoder": 1.0, "moved_predictor": 0.5}
+    found = examine([Reading(i, {"z": node(20)}, -0.5, scalars) for i in (0, 1)])
+    assert (found.verdict, found.cause) == ("untrained-part", remedies.NOT_HELD)
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(("method", "changes", "verdict", "cause"), [
+    ("simsiam-nosg", {"epochs": 5}, "dimensional-collapse", remedies.NO_STOP_GRADIENT),
+    ("simsiam-np", {}, "nothing-learned", remedies.NO_PREDICTOR),
+    ("byol-lp", {"optimizer": {"weight_decay": 0.3}}, "complete-collapse", remedies.WEIGHT_DECAY),
+    ("simsiam", {"optimizer": {"weight_decay": 0.05}}, "dimensional-collapse", remedies.TOO_MUCH_DECAY),
+    ("simsiam", {"optimizer": {"lr": 1e9}}, "diverged", remedies.FAR_TOO_FAST),
+], ids=["no stop-gradient", "no predictor", "decay above the bound", "much decay", "diverged"])  # fmt: skip
+def test_a_real_broken_run_gets_its_verdict_and_cause(method, changes, verdict, cause, tmp_path, monkeypatch):
+    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda folder: None)
+    evaluation = {"every": 50, "raw": False, "scored": 256, "images": 128}
+    small = {"recipe": "digits-smoke", "epochs": 16, "seed": 1, "evaluation": evaluation} | changes
+    sg.pretrain({"name": "digits", "limit": 512}, method, out=tmp_path, quiet=True, **small)
+    run, written = Run(tmp_path), json.loads((tmp_path / "summary.json").read_text())
+    assert (written["verdict"], written["cause"]) == (verdict, cause)
+    assert (run.diagnosis.verdict, run.diagnosis.cause) == (verdict, cause)
+    assert cause in "\n".join(summary_lines(written))
+    assert "needs labels" not in answer(run).learned
+    assert "no labels" not in sections.key_figures(run)
+    if verdict == "diverged":
+        assert float(run.diagnosis.fixes[0].flags.rpartition("=")[2]) < 1
