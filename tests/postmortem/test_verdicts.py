@@ -1,4 +1,4 @@
-"""A run that collapsed or ends below its start has a fault wherever it is shown, and a cause is not made up."""
+"""A run that collapsed or ends below its start has a fault wherever it is shown. No cause is made up."""
 
 import json
 
@@ -81,7 +81,7 @@ def test_every_place_gives_the_same_verdict_on_a_stored_run(case, tmp_path):
     assert summary_lines(run.summary)[0].startswith(words)
     header = sections.header(run)
     assert f">{words}<" in header
-    assert ("stopgrad export" in header) == (verdict == "healthy")
+    assert ("Use the encoder in other programs" in header) == (verdict == "healthy" or "exported" in content)
     result = CliRunner().invoke(app, ["diagnose", str(tmp_path), "--fail-on-collapse"])
     assert result.exit_code == (verdict != "healthy")
 

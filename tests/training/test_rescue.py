@@ -14,7 +14,7 @@ from stopgrad.config.parse import assignment, merge
 from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import apply_changes, facts_of
 from stopgrad.diagnostics.diagnosis import VERDICTS, Diagnosis
-from stopgrad.diagnostics.remedies import CHANGES, FIXES, fixes_for
+from stopgrad.diagnostics.remedies import CHANGES, FIRST, FIXES, fixes_for
 from stopgrad.diagnostics.rules import RULES
 from stopgrad.methods.catalog import CATALOG
 from stopgrad.methods.method import SiameseLearner
@@ -148,7 +148,7 @@ def test_a_centred_target_needs_no_predictor():
 
 
 def test_every_remedy_of_settings_is_one_of_the_doctors():
-    named = {fix for fixes in FIXES.values() for fix in fixes}
+    named = {fix for fixes in (*FIXES.values(), FIRST.values()) for fix in fixes}
     assert set(CHANGES) <= named
 
 

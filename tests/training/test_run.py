@@ -43,7 +43,8 @@ def test_all_files_and_keys_of_a_run(journey):
     assert summary["linear_probe"] < summary["linear_probe_top5"] <= 1
     for key in ("loss", "std", "effective_rank", "alignment", "uniformity", "images_per_second"):
         assert math.isfinite(summary[key])
-    assert summary["verdict"] == "healthy"
+    assert summary["learned"]["interval"][1] < 0  # two epochs make the encoder worse
+    assert summary["verdict"] == "nothing-learned"
     rows = Run(folder.path).rows
     assert [r["epoch"] for r in rows if r["kind"] == "epoch"] == [0, 1, 2]
     assert rows[-1]["step"] == 16

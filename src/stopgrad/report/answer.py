@@ -9,7 +9,7 @@ from typing import Any, Literal, TypeGuard
 
 from stopgrad._utils.shell import quote, quote_path
 from stopgrad.diagnostics.diagnosis import Diagnosis
-from stopgrad.diagnostics.remedies import LOOK, as_flags
+from stopgrad.diagnostics.remedies import LOOK, OTHER_METHOD, as_flags
 from stopgrad.report import finetuned
 from stopgrad.report.cautions import cautions
 from stopgrad.report.published import comparison
@@ -162,16 +162,22 @@ def _commands(run: Run) -> list[Step]:
         return list(_after_adapting(run, folder))
     again = f"stopgrad pretrain --config {quote_path(folder, 'config.yaml')}"
     if run.diagnosis is not None and run.diagnosis.verdict != "healthy":
-        return list(_remedies(run, folder, again))
+        usable = _using(run, folder) if run.summary.get("exported") in ("start", "best") else ()
+        instead = [_adapting(run, folder)] if run.diagnosis.verdict == "nothing-learned" else []
+        return [*_remedies(run, folder, again), *usable, *instead]
     if not run.summary:
         return [
             Step("If the run was stopped, continue it.", f"stopgrad pretrain --resume --out {quote(folder)}")
         ]
     train, use = list(_training(run, folder, again)), list(_using(run, folder))
     steps = [*train, *use] if _part(run.summary, "learned").get("better") is False else [*use, *train]
+    return [*steps, _adapting(run, folder)]
+
+
+def _adapting(run: Run, folder: str) -> Step:
     images = (_images(run) or " --data FOLDER") + _reading(run)
     adapt = f"stopgrad adapt{images} --time 5m --out {quote(f'{folder}-adapted')}"
-    return [*steps, Step("Adapt pretrained networks to these images. That is usually more accurate.", adapt)]
+    return Step("Adapt pretrained networks to these images. That is usually more accurate.", adapt)
 
 
 def student_command(run: Run, folder: str) -> str:
@@ -340,9 +346,13 @@ def _remedies(run: Run, folder: str, again: str) -> Iterator[Step]:
     assert run.diagnosis is not None
     fixes = run.diagnosis.fixes
     for number, fix in enumerate(fixes[:2], start=2):
+        if fix == OTHER_METHOD and (other := _other_method(run, folder)):
+            yield from other
+            continue
         command = f"{again} {fix.flags} --out {quote(f'{folder}-{number}')}" if fix.flags else ""
         yield Step(f"{fix.change[0].upper()}{fix.change[1:]}: {fix.effect}.", command)
-    if any(fix.flags for fix in fixes):
+    # the training can only rescue itself from a fault that it sees before its end
+    if any(fix.flags for fix in fixes) and (run.diagnosis.first_bad_step is not None):
         command = f"{again} --on-collapse rescue --out {quote(f'{folder}-rescued')}"
         yield Step("Or let the training make such changes itself when it fails.", command)
 
