@@ -6,9 +6,7 @@ from pathlib import Path
 import pytest
 
 import stopgrad as sg
-from stopgrad.jobs.images import ImageSource
-from stopgrad.jobs.inputs import Inputs
-from stopgrad.jobs.model_files import SavedModel, save_model
+from stopgrad.jobs.model_files import SavedModel
 from stopgrad.jobs.model_metadata import ModelMetadata
 
 from .conftest import KINDS, kind, paint, rows_of, write_rows
@@ -98,11 +96,6 @@ def test_a_smaller_table_does_not_replace_the_classifier_of_an_earlier_release(
     ids = "000.png", "001.png", "002.png"
     write_rows(prepared_run / "labels.csv", [("id", "label"), *zip(ids, in_table, strict=False)])
     file = Path(sg.classify(prepared_run, labels=dict(zip(ids, "xyz", strict=True))).classifier)
-    save_model(
-        SavedModel.read(file).model,
-        ModelMetadata(),
-        file,
-        ImageSource.labelled(Inputs.open(prepared_run, None, None, "cpu"))[0].loaded,
-    )
+    SavedModel.read(file)._replace(metadata=ModelMetadata()).write(file)
     summary = open_page(prepared_run, None, str(paint(Path("new"), range(200, 206)))).get("summary").json()
     assert {one["name"] for one in summary["classes"]} == set(expected)

@@ -152,7 +152,7 @@ def test_the_classifier_of_another_encoder_is_refused(run, tmp_path, stopgrad, n
     other = adapt(paint(tmp_path / "few", range(24)), "other")
     ended = stopgrad("classify", other, "--classifier", run, "--out", "c.csv")
     assert ended.status == 2
-    assert f"made for another encoder ({run})" in ended.err
+    assert "made for another encoder; use the run that made it" in ended.err
 
 
 def test_search_embeds_its_picture_as_the_folder(run, photos, stopgrad):

@@ -8,7 +8,7 @@ Shapes: N images, S earlier ones, D width of their vectors, T classes.
 """
 
 import hashlib
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import replace
 
 import numpy as np
@@ -29,6 +29,8 @@ LEAST_RIDGE = 0.6
 """Of the new labels. With less, a few of them would outvote the prior far away too."""
 SAME = 0.02
 """Vectors are of one image if they differ by less than this share of the usual distance from the mean."""
+UNDISCLOSED = "?"
+"""Stands for the groups of a classifier that was shared. Any new group may be one of them."""
 
 
 def group_hashes(labels: Labels, names: Sequence[str | None] | None) -> frozenset[str]:
@@ -36,6 +38,11 @@ def group_hashes(labels: Labels, names: Sequence[str | None] | None) -> frozense
     own = {names[row] for row in np.flatnonzero(labels.known).tolist()} if names else set()
     hashes = {hashlib.sha256(ascii(name.casefold()).encode()).hexdigest()[:12] for name in own if name}
     return frozenset(hashes) if labels.earlier is None else labels.earlier.groups | hashes
+
+
+def undisclosed(groups: Collection[str]) -> frozenset[str]:
+    """Return what a shared classifier keeps of its `group_hashes`, from which short names can be guessed."""
+    return frozenset([UNDISCLOSED] if groups else [])
 
 
 def examples_in(model: Model, groups: Iterable[str] = ()) -> Earlier:
@@ -60,7 +67,8 @@ def added_to(
     spelling = {key(name): name for name in labels.classes if name not in names}
     names = [spelling.get(key(name), name) for name in names]
     classes = tuple(dict.fromkeys([*labels.classes, *names]))
-    shares_groups = not earlier.groups.isdisjoint(group_hashes(labels, groups))
+    own = group_hashes(labels, groups)
+    shares_groups = bool(own) and not earlier.groups.isdisjoint(own | {UNDISCLOSED})
     earlier = earlier._replace(names=np.array(names), shares_groups=shares_groups)
     return replace(labels, classes=classes, earlier=earlier)
 

@@ -26,7 +26,7 @@ from stopgrad.classifiers.alignment import NO_LABELS, TWICE, aligned, obstacle
 from stopgrad.classifiers.batches import BatchFigures, Examples, batch_figures
 from stopgrad.classifiers.calibration import probabilities
 from stopgrad.classifiers.classifier import fit_classes
-from stopgrad.classifiers.earlier import added_to, examples_in, group_hashes
+from stopgrad.classifiers.earlier import added_to, examples_in, group_hashes, undisclosed
 from stopgrad.classifiers.labels import CHOSEN, GIVEN, RANDOM, RESERVED, Ints, Labels, Mask, lots_of
 from stopgrad.classifiers.model import Model, lead
 from stopgrad.classifiers.regression import fit_assessed
@@ -163,6 +163,11 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
     def __init__(self, *, no_label: Hashable = -1) -> None:
         self.no_label = no_label
 
+    def __getstate__(self) -> dict[str, Any]:
+        """Leave out the hashes of the groups, which may be patients."""
+        state = dict(super().__getstate__())
+        return state | {"_groups": undisclosed(self._groups)} if self._groups else state
+
     @state_kept()
     def fit(
         self, X: ArrayLike, y: ArrayLike, groups: ArrayLike | None = None, random: ArrayLike | None = None,
@@ -182,7 +187,9 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
         Raises:
             ValueError: for bad input, such as labels of fewer than two classes.
         """
-        earlier = copy.copy(earlier)  # it may be this estimator
+        if earlier is self:
+            earlier = copy.copy(self)
+            earlier._groups = self._groups
         vectors = self._training_vectors(X)
         count = len(vectors)
         if has_index(random) and getattr(random, "dtype", None) == np.bool_:
@@ -221,7 +228,7 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
     def predict_proba(self, X: ArrayLike, *, shift: Shift | None = None) -> Floats:
         """Return the probabilities (N, T) of ``classes_``. The largest is the calibrated confidence.
 
-        No row depends on the others. Give the result of `shift` to lower the confidence as `classify` does.
+        No row depends on the others. Give the result of `shift` to lower the confidence of shifted vectors.
         """
         vectors = self._later_vectors(X)
         scores = self._model.scores(vectors)

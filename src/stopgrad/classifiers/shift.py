@@ -81,14 +81,21 @@ def unfamiliar_share(model: Model, vectors: Tensor) -> float:
     return float(model.predict(vectors)["unfamiliar"].float().mean())
 
 
+def halved(confidence: Tensor, unfamiliar: Tensor, classes: int) -> Tensor:
+    """Move the confidence (N,) of the ``unfamiliar`` (N,) images halfway to that of guessing.
+
+    It was calibrated on labelled images, and so says little about those that are unlike all of them.
+    """
+    return torch.where(unfamiliar, (confidence + 1 / classes) / 2, confidence)
+
+
 def lowered(confidence: Tensor, shift: Shift, classes: int, unfamiliar: Tensor) -> Tensor:
     """Move the confidence (N,) towards that of guessing, as far as the shift decides the classes.
 
-    If the images are too few to show a shift, the ``unfamiliar`` (N,) ones move half of the way.
+    If the images are too few to show a shift, that of the ``unfamiliar`` (N,) ones is `halved`.
     """
     if not shift.shifted:
-        is_suspect = unfamiliar & (shift.images < FEWEST)
-        return torch.where(is_suspect, (confidence + 1 / classes) / 2, confidence)
+        return halved(confidence, unfamiliar & (shift.images < FEWEST), classes)
     beyond_chance = max(0.0, (classes * shift.agreement - 1) / (classes - 1))
     size = shift.distance if shift.distance > LIMIT else shift.unfamiliar
     kept = min(beyond_chance**2, 1 - size)

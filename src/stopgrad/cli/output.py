@@ -2,7 +2,7 @@
 
 import atexit
 import gc
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import cache
 from types import ModuleType
@@ -86,7 +86,13 @@ def table(head: tuple[str, ...], rows: list[tuple[str, ...]]) -> "Table":
 
 def remarks(result: dict[str, Any]) -> list[str]:
     """Return the lines about a result's skipped files and notes."""
-    from stopgrad.data.skipped import Skipped, summarise
+    return [*skipped_lines(result["skipped"]), *(f"note: {note}" for note in result["notes"])]
 
-    skipped = summarise(Skipped(**file) for file in result["skipped"])
-    return [f"skipped: {skipped}"] * bool(skipped) + [f"note: {note}" for note in result["notes"]]
+
+def skipped_lines(skipped: Sequence[Mapping[str, Any]]) -> list[str]:
+    """Name each image that was skipped, and each kind of other files."""
+    return [
+        f"skipped {file['path']}: {file['reason']}"
+        + (f" ({file['count']:,} in all)" if file.get("count") else "")
+        for file in skipped
+    ]

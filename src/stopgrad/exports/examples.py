@@ -64,6 +64,17 @@ def encode(images):
 """,
 }
 """Code that loads the model in the working folder, and defines ``encode`` for a batch of its inputs."""
+_ENCODE = "vectors = encode(pixels[None])"
+_CLASSIFY = """\
+import json
+names = json.loads(session.get_modelmeta().custom_metadata_map["classes"])
+index, confidence, unfamiliar = session.run(None, {"images": pixels[None]})
+print(names[index[0]], confidence[0], unfamiliar[0])
+"""
+_MEASURE = """\
+value, low, high, unfamiliar = session.run(None, {"images": pixels[None]})
+print(value[0], low[0], high[0], unfamiliar[0])
+"""
 
 
 class Example(NamedTuple):
@@ -80,7 +91,7 @@ class Example(NamedTuple):
     @property
     def encoding(self) -> str:
         """The code from ``path`` to ``vectors``."""
-        return f"{self.reader.code}vectors = encode(pixels[None])\n"
+        return f"{self.reader.code}{_ENCODE}\n"
 
     @property
     def text(self) -> str:
@@ -106,6 +117,13 @@ def example_for(library: str, transform: Transform, files: Sequence[Place]) -> E
         squares[file.absolute()] = transform(pixels)
     reader = suitable[0] if suitable else own_reader(reading, raw is not None)
     return Example(f"import numpy as np\n{LOADERS[library]}", reader, squares, not suitable)
+
+
+def with_classifier(example: str, has_classes: bool) -> str:
+    """Turn the example of an encoder in ONNX into that of a file which also holds a classifier."""
+    loader = LOADERS["onnx"]
+    reading = example.replace(loader, loader.partition("def encode")[0]).partition(_ENCODE)[0]
+    return reading + (_CLASSIFY if has_classes else _MEASURE)
 
 
 def read_pixels(path: str | Path, reading: dict[str, Any]) -> np.ndarray:

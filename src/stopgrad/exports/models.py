@@ -111,6 +111,9 @@ def _write_torch(encoder: PretrainedEncoder, path: Path) -> None:
     module, images, sizes = _traceable(encoder)
     with _traced("torch", encoder):
         program = torch.export.export(module, images, dynamic_shapes=sizes)
+        for part in program.graph_module.modules():
+            for node in part.graph.nodes if isinstance(part, torch.fx.GraphModule) else ():
+                node.meta.pop("stack_trace", None)  # it has the paths of this installation
         with warnings.catch_warnings():
             # torch warns about the counter of every batch norm, which inference does not use.
             warnings.filterwarnings("ignore", message="No complete tensor found")
@@ -121,14 +124,27 @@ def _write_torch(encoder: PretrainedEncoder, path: Path) -> None:
 def _write_onnx(encoder: PretrainedEncoder, path: Path) -> None:
     for library in ("onnx", "onnxscript", "onnxruntime"):
         require(library, "onnx")
-    module, images, sizes = _traceable(encoder)
-    with _traced("onnx", encoder), redirect_stdout(io.StringIO()):  # older versions of onnxscript print
+    module, (images,), sizes = _traceable(encoder)
+    with _traced("onnx", encoder):
+        program = traced_for_onnx(module, images, sizes["images"], "images", ["features"])
+    program.save(path, external_data=False)  # above 1.5 GB, the weights go into a second file all the same
+
+
+def traced_for_onnx(
+    module: nn.Module, example: Tensor, sizes: dict[int, Any], name: str, outputs: list[str]
+) -> "torch.onnx.ONNXProgram":
+    """Trace a module with one input, of which some ``sizes`` may change.
+
+    The result lacks torch's stack traces, which have the paths of this installation.
+    """
+    with redirect_stdout(io.StringIO()):  # older versions of onnxscript print
         program = torch.onnx.export(
-            module, images, dynamo=True, dynamic_shapes=sizes, input_names=["images"],
-            output_names=["features"], verbose=False,
+            module, (example,), dynamo=True, dynamic_shapes=[sizes], input_names=[name], output_names=outputs,
+            verbose=False,
         )  # fmt: skip
     assert program is not None
-    program.save(path, external_data=False)  # above 1.5 GB, the weights go into a second file all the same
+    require("onnx_ir.passes.common", "onnx").ClearMetadataAndDocStringPass()(program.model)
+    return program
 
 
 @contextmanager

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import numpy as np
 
-from stopgrad._utils.files import whole_file
+from stopgrad._utils.files import write_text
 from stopgrad.classifiers.alignment import NO_LABELS
 from stopgrad.classifiers.classifier import fit_classes
 from stopgrad.classifiers.earlier import MOST, are_among, examples_in
@@ -20,7 +20,7 @@ from stopgrad.data.settings import NONE
 from stopgrad.embedding.on_demand import FolderVectors
 from stopgrad.errors import UsageError
 from stopgrad.jobs.images import ImageSource
-from stopgrad.jobs.model_files import FILE, SavedModel, encoder_digest, save_model
+from stopgrad.jobs.model_files import FILE, SavedModel, encoder_digest
 from stopgrad.jobs.model_metadata import ModelMetadata, table_digest
 from stopgrad.labels.record.places import Places
 from stopgrad.labels.record.record import Record
@@ -40,18 +40,18 @@ def begin(
     copy = folder_beside(record.path) / _name(source)
     kept = [file for file in copies if file.name == copy.name]
     if str(classifier) == NONE:
-        _write(copy, b"")
+        _write(copy, None)
     elif classifier is not None:
-        _write(copy, _checked(Path(classifier), source).read_bytes())
+        _write(copy, _read(_checked(Path(classifier), source), source))
     elif kept:
-        _write(copy, kept[-1].read_bytes())
+        _write(copy, _read(kept[-1], source))
     elif not source.own:
         try:
             _copy_from_run(source, record, copy)
         except UsageError as error:
             copy.unlink(missing_ok=True)  # nothing is decided, since the user may remove the cause
             record.add_note(f"the run's earlier labels are not used: {error}")
-    _use(copy, record)
+    _use(copy, source, record)
 
 
 def resume(source: ImageSource, record: Record, classifier: str | Path | None) -> Path | None:
@@ -63,11 +63,11 @@ def resume(source: ImageSource, record: Record, classifier: str | Path | None) -
     if classifier is not None:
         if known.values is not None:
             raise UsageError("--classifier: only classes can add to it, and these labels are measurements")
-        _use(used := _checked(Path(classifier), source), record, whatever_classes=True)
+        _use(used := _checked(Path(classifier), source), source, record, whatever_classes=True)
     elif began_with_one(source, record):
         name = _name(source)
         if kept := [file for file in copies if file.name == name]:
-            _use(used := kept[-1], record)
+            _use(used := kept[-1], source, record)
         else:
             record.add_note(
                 "these labels began with the classifier of another encoder, which is not used; "
@@ -101,15 +101,22 @@ def _copies(source: ImageSource, tables: Sequence[Place]) -> list[Path]:
     return [file for folder in folders for file in folder.glob(f"{_prefix(source)}-*.safetensors")]
 
 
-def _write(file: Path, content: bytes) -> None:
-    file.parent.mkdir(parents=True, exist_ok=True)
-    with whole_file(file) as temporary:
-        temporary.write_bytes(content)
+def _read(file: Path, source: ImageSource) -> SavedModel | None:
+    """Return the model of a file; None if that is missing or empty."""
+    return (
+        SavedModel.read(file, source.loaded.folder.path) if file.is_file() and file.stat().st_size else None
+    )
 
 
-def _use(file: Path, record: Record, whatever_classes: bool = False) -> None:
-    if file.is_file() and file.stat().st_size:
-        saved = SavedModel.read(file)
+def _write(file: Path, saved: SavedModel | None) -> None:
+    if saved is None:
+        write_text(file, "")
+    else:
+        saved.write(file, keep=False)
+
+
+def _use(file: Path, source: ImageSource, record: Record, whatever_classes: bool = False) -> None:
+    if (saved := _read(file, source)) is not None:
         record.add_to(examples_in(saved.model, saved.metadata.groups), whatever_classes)
 
 
@@ -143,7 +150,7 @@ def _copy_from_run(source: ImageSource, record: Record, copy: Path) -> None:
         if table is not None:
             record.add_note(f"the labels in {table} cannot be used: {error}")
     is_usable = file.is_file() and not _was_made_from(_checked(file, source), source, record)
-    _write(copy, file.read_bytes() if is_usable else b"")
+    _write(copy, _read(file, source) if is_usable else None)
 
 
 def _is_current(file: Path, source: ImageSource) -> bool:
@@ -172,9 +179,7 @@ def _fitted_at_home(source: ImageSource, copy: Path) -> bool:
     vectors = FolderVectors(home.loaded, home.images.part).full
     rows = vectors.complete(in_turns(known.labels.index)[:MOST].numpy(), "Embedding the earlier labels")
     model = fit_classes(Space(vectors.of(rows)), known.take(rows).labels).model
-    copy.parent.mkdir(parents=True, exist_ok=True)
-    copy.unlink(missing_ok=True)
-    save_model(model, metadata, copy, source.loaded)
+    _write(copy, SavedModel(model, metadata, encoder_digest(source.loaded)))
     return True
 
 

@@ -17,12 +17,13 @@ from stopgrad.classifiers.held_out import Stretched
 from stopgrad.classifiers.labels import Ints
 from stopgrad.classifiers.model import Model, lead
 from stopgrad.classifiers.regression import fit_assessed
+from stopgrad.classifiers.shift import halved
 from stopgrad.jobs.counts import count_classes
 from stopgrad.jobs.images import EmbeddedImages
 from stopgrad.labels.record.known import KnownLabels
 from stopgrad.stored.run import Run
 
-UNFAMILIAR, DOUBTFUL = "unfamiliar", "doubtful label"
+UNFAMILIAR, DOUBTFUL, UNREADABLE = "unfamiliar", "doubtful label", "unreadable"
 """The values of the column ``flag``."""
 FIGURES = (
     "classes", "accuracy", "headline", "random_needed", "new_groups", "cross_validated", "scored_on",
@@ -68,11 +69,14 @@ def from_fit(
     """Return the table and the figures of a fitted classifier, by default from its own outputs and scores."""
     labels = known.labels
     with phase("Classifying", kept=False):
-        columns = _columns(fit.model, outputs or fit.model.predict(embedded.vectors))
+        outputs = outputs or fit.model.predict(embedded.vectors)
+        confidence = outputs["confidence"]
         if fit.by_groups is not None:
-            scores = fit.model.scores(embedded.vectors) if scores is None else scores
-            confidence = fit.confidence(lead(scores))
-            columns["confidence"] = [round(value, 4) for value in confidence.tolist()]
+            confidence = fit.confidence(
+                lead(fit.model.scores(embedded.vectors) if scores is None else scores)
+            )
+        confidence = halved(confidence, outputs["unfamiliar"], len(labels.classes))
+        columns = _columns(fit.model, outputs | {"confidence": confidence})
     for row in np.flatnonzero(labels.known):
         columns["class"][row] = columns["label"][row] = labels.classes[labels.index[row]]
         columns["confidence"][row] = round(1 - float(fit.against[row]), 4)

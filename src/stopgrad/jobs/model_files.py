@@ -1,8 +1,13 @@
-"""Save and load a classifier or a regression."""
+"""Save and load a classifier or a regression.
+
+Its file can be shared. What describes the user's images and patients lies in a folder beside it, `PRIVATE`,
+under a hash of the model. So every copy of the file finds it, as long as the run is at hand.
+"""
 
 import hashlib
 import json
-from dataclasses import asdict
+from contextlib import suppress
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import NamedTuple
 
@@ -10,8 +15,9 @@ import torch
 from safetensors import SafetensorError, safe_open
 from safetensors.torch import save
 
-from stopgrad._utils.files import whole_file
+from stopgrad._utils.files import whole_file, write_text
 from stopgrad.classifiers.cascade import Gate
+from stopgrad.classifiers.earlier import undisclosed
 from stopgrad.classifiers.model import Model
 from stopgrad.classifiers.space import LOCAL
 from stopgrad.errors import UsageError, first_line
@@ -20,33 +26,33 @@ from stopgrad.runs.loading import LoadedRun
 from stopgrad.stored.formats import CLASSIFIER, KEY
 
 FILE = "classifier.safetensors"
+PRIVATE = "classifier-examples"
 Thumbnails = dict[str, list[str]]
 """JPEGs in base64 by their class, which is "" if they have none."""
 
 
 class SavedModel(NamedTuple):
-    """A stored model, what it was made for, a hash of the encoder whose vectors it takes, and its run."""
+    """A stored model, what it was made for, and a hash of the encoder whose vectors it takes."""
 
     model: Model
     metadata: ModelMetadata
     encoder: str
-    run: str
     gate: Gate | None = None
     exact: bool = True
     """False if cheap vectors may decide in a large folder, even without a saved gate."""
     examples: Thumbnails | None = None
-    version: int = CLASSIFIER.version
-    """The format of its file."""
+    cautious: bool = True
+    """False if unfamiliar images keep their confidence in a folder that is large enough to show a shift."""
 
     @classmethod
-    def read(cls, path: Path) -> "SavedModel":
-        """Read a file; `UsageError` if it is missing or damaged."""
+    def read(cls, path: Path, run: Path | None = None) -> "SavedModel":
+        """Read a file, and its private part from beside it or from a ``run``; `UsageError` for a bad file."""
         if not path.is_file():
             raise UsageError(f"{path}: no such classifier; stopgrad classify saves one when it has labels")
         try:
             with safe_open(path, "pt") as file:
                 about = json.loads(file.metadata()["stopgrad"])
-                version = CLASSIFIER.check(about[KEY], path)
+                CLASSIFIER.check(about[KEY], path)
                 tensors = {name: file.get_tensor(name).clone() for name in Model.TENSORS}
                 tested = None if about.get("tested") is None else int(about["tested"])
                 model = Model(about["classes"], tested, float(about.get("locality", LOCAL)), **tensors)
@@ -55,65 +61,67 @@ class SavedModel(NamedTuple):
                     gate = Gate(*(file.get_tensor(f"gate.{name}").clone() for name in Gate._fields))
             metadata = ModelMetadata(**about.get("purpose", {}))
             exact, examples = about.get("exact", True), dict(about.get("examples", {}))
-            return cls(model, metadata, about["encoder"], about["run"], gate, exact, examples, version)
+            saved = cls(
+                model, metadata, about["encoder"], gate, exact, examples, about.get("cautious", False)
+            )
         except UsageError:
             raise
         except (SafetensorError, KeyError, TypeError, ValueError) as error:
             raise UsageError(
                 f"{path}: not a classifier of stopgrad, or damaged ({first_line(error)})"
             ) from error
+        return saved._with_private([path.parent] if run is None else [path.parent, run])
+
+    def _with_private(self, folders: list[Path]) -> "SavedModel":
+        name = f"{model_digest(self.model)}.json"
+        for folder in folders:
+            with suppress(OSError, ValueError, KeyError, TypeError):  # the model works without it
+                private = json.loads((folder / PRIVATE / name).read_bytes())
+                metadata = replace(self.metadata, groups=private["groups"], run_table=private["run_table"])
+                return self._replace(metadata=metadata, examples=private["examples"])
+        return self
+
+    def write(self, path: Path, keep: bool = True) -> Path | None:
+        """Write the file and its private part. With ``keep``, return the copy of a model that it replaces."""
+        model, metadata, gate = self.model, self.metadata, self.gate
+        shared = replace(metadata, groups=sorted(undisclosed(metadata.groups)), run_table=None)
+        about = {
+            "classes": model.classes,
+            "tested": model.tested,
+            "locality": model.locality,
+            "encoder": self.encoder,
+            "purpose": asdict(shared),
+            "cascade": gate is not None,
+            "exact": self.exact,
+            "cautious": self.cautious,
+        }
+        tensors = model.state_dict()
+        if gate is not None:
+            tensors |= {f"gate.{name}": tensor for name, tensor in gate._asdict().items()}
+        content = _bytes_of(tensors, {"stopgrad": json.dumps(CLASSIFIER.stamped(about))})
+        private = {"groups": metadata.groups, "run_table": metadata.run_table, "examples": self.examples}
+        write_text(path.parent / PRIVATE / f"{model_digest(model)}.json", json.dumps(private))
+        kept = _copy_of(path) if keep and path.exists() and path.read_bytes() != content else None
+        with whole_file(path) as temporary:
+            temporary.write_bytes(content)
+        return kept
 
     def check_encoder(self, path: Path, loaded: LoadedRun) -> None:
         """Raise `UsageError` if the model of the file ``path`` belongs to another encoder."""
         if self.encoder != encoder_digest(loaded):
             raise UsageError(
-                f"{path}: this classifier was made for another encoder ({self.run}); use that run, or make a "
+                f"{path}: this classifier was made for another encoder; use the run that made it, or make a "
                 "new one with --labels"
             )
 
 
-def save_model(
-    model: Model,
-    metadata: ModelMetadata,
-    path: Path,
-    loaded: LoadedRun,
-    gate: Gate | None = None,
-    exact: bool = True,
-    examples: Thumbnails | None = None,
-) -> Path | None:
-    """Write a model. Return the copy of another one that it has replaced."""
-    about: dict[str, object] = {
-        "classes": model.classes,
-        "tested": model.tested,
-        "locality": model.locality,
-        "encoder": encoder_digest(loaded),
-        "run": str(loaded.folder.path),
-        "examples": examples or {},
-    }
-    about = CLASSIFIER.stamped(
-        {**about, "purpose": asdict(metadata), "cascade": gate is not None, "exact": exact}
-    )
-    tensors = model.state_dict()
-    if gate is not None:
-        tensors |= {f"gate.{name}": tensor for name, tensor in gate._asdict().items()}
-    tensors = {name: tensor.contiguous().clone() for name, tensor in tensors.items()}
-
-    def content_for(run: object) -> bytes:
-        return save(tensors, {"stopgrad": json.dumps(about | {"run": run})})
-
-    is_other = path.exists() and path.read_bytes() != content_for(_run_in(path))
-    kept = _copy_of(path) if is_other else None
-    with whole_file(path) as temporary:
-        temporary.write_bytes(content_for(about["run"]))
-    return kept
+def model_digest(model: Model) -> str:
+    """Return a hash of what a model computes."""
+    return hashlib.sha256(json.dumps(model.classes).encode() + _bytes_of(model.state_dict())).hexdigest()
 
 
-def _run_in(path: Path) -> str | None:
-    """Return the run's path in a saved model. It changes with the working folder, and the model does not."""
-    try:
-        return SavedModel.read(path).run
-    except UsageError:
-        return None
+def _bytes_of(tensors: dict[str, torch.Tensor], metadata: dict[str, str] | None = None) -> bytes:
+    return save({name: tensor.contiguous().clone() for name, tensor in tensors.items()}, metadata)
 
 
 def _copy_of(path: Path) -> Path:

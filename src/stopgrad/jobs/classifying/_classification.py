@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from stopgrad.data.tiles.store import map_columns_last
-from stopgrad.jobs.fitting import DOUBTFUL, FIGURES, UNFAMILIAR, Predictions
+from stopgrad.jobs.fitting import DOUBTFUL, FIGURES, UNFAMILIAR, UNREADABLE, Predictions
 from stopgrad.jobs.images import EmbeddedImages
 from stopgrad.jobs.model_metadata import ModelMetadata
 from stopgrad.labels.record.known import KnownLabels
@@ -21,7 +21,7 @@ class Classification:
     embedded: EmbeddedImages
     predictions: Predictions
     metadata: ModelMetadata
-    file: Path
+    file: Path | None
     notes: list[str]
     known: KnownLabels | None = None
     labels_name: str = ""
@@ -31,11 +31,18 @@ class Classification:
 
     @cached_property
     def table(self) -> dict[str, list[Any]]:
-        """The columns, with a row for each image."""
+        """The columns, with a row for each image that could be read."""
         table = {"id": self.embedded.ids, **self.embedded.positions, **self.predictions.columns}
         if self.known is not None and any(groups := self.known.group_column()):
             table["group"] = [name or None for name in groups]  # in case the table is given back as labels
         return map_columns_last(table)
+
+    @cached_property
+    def whole_table(self) -> dict[str, list[Any]]:
+        """The same, and at its end a row without a class for each image that was skipped."""
+        ids = [file["path"] for file in self.embedded.counts["skipped"] if file["count"] is None]
+        added = {"id": ids, "flag": [UNREADABLE] * len(ids)}
+        return {name: [*column, *added.get(name, [None] * len(ids))] for name, column in self.table.items()}
 
     def entries(self, out: str | None, onnx: str | None, maps: str | None) -> dict[str, Any]:
         """Return the entries of `Classified`, with the names of the files that were written."""
@@ -44,7 +51,7 @@ class Classification:
         return {
             **about,
             "out": out,
-            "classifier": str(self.file),
+            "classifier": self.file and str(self.file),
             "question": self.metadata.question or None,
             "replaced": self.replaced and str(self.replaced),
             "onnx": onnx,

@@ -3,8 +3,13 @@
 from contextlib import suppress
 from pathlib import Path
 
+import numpy as np
+
 from stopgrad._utils.shell import quote
+from stopgrad.data.decoding.decode import UnreadableImage
+from stopgrad.data.files.identity import image_stamp
 from stopgrad.data.settings import NONE
+from stopgrad.data.usual_names import some
 from stopgrad.errors import UsageError
 from stopgrad.jobs import earlier
 from stopgrad.jobs.classifying._batches import check_batches
@@ -12,14 +17,16 @@ from stopgrad.jobs.classifying._classification import Classification
 from stopgrad.jobs.classifying._from_saved import from_saved
 from stopgrad.jobs.classifying._outputs import OutputFiles
 from stopgrad.jobs.classifying._own_tables import labels_name
+from stopgrad.jobs.classifying._read_only import unless_read_only
 from stopgrad.jobs.classifying._shift import report_unchecked
 from stopgrad.jobs.classifying._side_by_side import examples_of
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inference import inference_for
 from stopgrad.jobs.inputs import Inputs
-from stopgrad.jobs.model_files import FILE, SavedModel, save_model
+from stopgrad.jobs.model_files import FILE, SavedModel, encoder_digest
 from stopgrad.jobs.model_metadata import ModelMetadata
 from stopgrad.labels.objects.arrays import is_in_memory
+from stopgrad.labels.record.known import KnownLabels
 
 
 def from_labels(inputs: Inputs, outputs: OutputFiles, classifier: str | Path | None) -> Classification:
@@ -28,7 +35,7 @@ def from_labels(inputs: Inputs, outputs: OutputFiles, classifier: str | Path | N
     run, data, labels = inputs.run, source.inputs.data, source.inputs.labels
     added_to = earlier.resume(source, record, classifier)
     known, file = record.read(), source.loaded.folder.path / FILE
-    notes = list(known.notes)
+    notes, stamps = list(known.notes), _stamps_of_labelled(source, known)
     if not known.labels.classes:
         if classifier or is_in_memory(labels) or labels not in (None, NONE) or not file.exists():
             raise _no_labels(source, notes)
@@ -43,6 +50,13 @@ def from_labels(inputs: Inputs, outputs: OutputFiles, classifier: str | Path | N
     inference = inference_for(source)
     embedded, predictions = inference.fit(known)
     notes += inference.notes
+    if changed := [
+        name for name, now in _stamps_of_labelled(source, known).items() if now != stamps.get(name)
+    ]:
+        raise UsageError(
+            f"classify: labelled images were changed while it ran ({some(changed)}), and may no longer fit "
+            "their labels; nothing was written, so run it again"
+        )
     if added_to is not None:
         report_unchecked(added_to, inference, embedded, predictions)
     if classifier is not None or earlier.began_with_one(source, record):  # the run's classifier stays
@@ -55,6 +69,15 @@ def from_labels(inputs: Inputs, outputs: OutputFiles, classifier: str | Path | N
     return Classification(
         embedded, predictions, metadata, file, notes, known.take(embedded.rows), labels_name(record)
     )
+
+
+def _stamps_of_labelled(source: ImageSource, known: KnownLabels) -> dict[str, bytes]:
+    """Return the stamp of each labelled image, which changes with its file."""
+    part, stamps = source.images.part, {}
+    for row in np.flatnonzero(known.labels.known).tolist() if part.images is None else ():
+        with suppress(UnreadableImage):
+            stamps[part.name(row)] = image_stamp(part, row)
+    return stamps
 
 
 def _no_labels(source: ImageSource, notes: list[str]) -> UsageError:
@@ -70,9 +93,14 @@ def keep(result: Classification) -> None:
     model, metadata = result.predictions.model, result.metadata
     source, labels = result.embedded.source, result.predictions.columns["label"]
     examples = examples_of(source.images.part, result.embedded.rows, labels if model.classes else None)
-    result.replaced = save_model(
-        model, metadata, result.file, source.loaded, result.predictions.gate, source.inputs.exact, examples
-    )
+    encoder, gate = encoder_digest(source.loaded), result.predictions.gate
+    file, result.file = result.file, None
+    assert file is not None
+    with unless_read_only("the classifier", result.notes):
+        result.replaced = SavedModel(model, metadata, encoder, gate, source.inputs.exact, examples).write(
+            file
+        )
+        result.file = file
     if result.replaced is None:
         return
     about = ""

@@ -11,6 +11,7 @@ from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inference import inference_for
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.model_files import FILE, SavedModel
+from stopgrad.stored.run import RunFolder
 
 
 def from_saved(
@@ -18,7 +19,7 @@ def from_saved(
 ) -> Classification:
     """Apply a model to images that are read as its own were. A ``source`` is used if it is cut like these."""
     file, notes = file / FILE if file.is_dir() else file, list[str]()
-    saved = SavedModel.read(file)
+    saved = SavedModel.read(file, RunFolder.existing(inputs.run).path)
     metadata, data = saved.metadata, saved.metadata.cut(inputs.data, notes)
     if source is None or any(
         getattr(source.settings, key) != value for key, value in metadata.cutting.items()
@@ -37,13 +38,12 @@ def from_saved(
     found = compare(saved, file, inference, align)
     embedded, predictions = inference.apply(found.saved, found.shift.shifted)
     notes += inference.notes
-    before = dict(predictions.columns)
-    report_shift(found, embedded, predictions, next_commands(found, source, data, outputs.out))
+    report_shift(found, embedded, predictions, next_commands(found, source, data, outputs.out), notes)
     return Classification(
         embedded,
         predictions,
         found.saved.metadata,
         found.file,
         notes,
-        is_lowered=predictions.columns != before,
+        is_lowered=found.remaining.shifted,
     )

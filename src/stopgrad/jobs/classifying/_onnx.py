@@ -1,18 +1,21 @@
 """Export a classifier or a regression together with its encoder."""
 
-import io
 import json
-from contextlib import redirect_stdout
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
 import numpy as np
 import torch
+from torch import Tensor, nn
 
-from stopgrad import jobs
 from stopgrad.classifiers.model import Model
+from stopgrad.classifiers.shift import halved
+from stopgrad.data.finding.data_names import folder_of
 from stopgrad.errors import UsageError, require
+from stopgrad.exports import export_encoder, sample_files
+from stopgrad.exports.examples import with_classifier
+from stopgrad.exports.models import traced_for_onnx
 from stopgrad.jobs.images import EmbeddedImages
 from stopgrad.jobs.tables import replace_result
 
@@ -20,48 +23,66 @@ CHECKED = 64
 """Number of vectors on which an export is checked."""
 
 
-def export_onnx(model: Model, embedded: EmbeddedImages, path: Path) -> list[str]:
-    """Write one file from pixels to the outputs of `Model`, and return the notes of `replace_result`.
+class _Head(nn.Module):
+    """A model that gives the confidence of the table."""
 
-    Its metadata has ``classes`` and ``input``.
+    def __init__(self, model: Model) -> None:
+        super().__init__()
+        self.model = model
+
+    def forward(self, vectors: Tensor) -> tuple[Tensor, ...]:
+        outputs: tuple[Tensor, ...] = self.model(vectors)
+        if not self.model.classes:
+            return outputs
+        index, confidence, unfamiliar = outputs
+        return index, halved(confidence, unfamiliar, len(self.model.classes)), unfamiliar
+
+
+def export_onnx(model: Model, embedded: EmbeddedImages, path: Path) -> list[str]:
+    """Write one file from pixels to the outputs of `Model`, and return what the user must know about it.
+
+    It reads images as the embedded ones were read. Its metadata has ``classes``, ``input`` and an
+    ``example``, which was checked on some of them.
     """
     onnx, runtime = require("onnx", "onnx"), require("onnxruntime", "onnx")
+    source, part = embedded.source, embedded.part
+    loaded, root = source.loaded, folder_of(source.settings)
+    reading = loaded.reading if source.settings.tile else part.reading or loaded.reading
+    info = {"mean": loaded.facts.mean, "std": loaded.facts.std, "reading": reading}
+    files = [] if root is None else sample_files(part, root)
     with TemporaryDirectory() as folder:
-        inputs = embedded.source.inputs
-        exported = jobs.export(inputs.run, "onnx", folder, model=inputs.module)
-        if Path(f"{exported['model']}.data").exists():
+        exported = export_encoder(loaded.encoder, Path(folder), "onnx", info, files, source.inputs.module)
+        if Path(f"{exported.model}.data").exists():
             raise UsageError("--onnx: the encoder is too large for one file; export it with stopgrad export")
-        encoder = onnx.load(exported["model"])
-        described = json.loads(Path(exported["description"]).read_bytes())
+        encoder, described = onnx.load(exported.model), json.loads(exported.description.read_bytes())
+        notes = exported.notes() if files else []
     head = onnx.compose.add_prefix(_traced(model, embedded.vectors[:CHECKED]), "head/")
     # the outputs get their names back; onnx 1.17 would prefix them even with rename_outputs=False
     for output, name in zip(head.graph.output, model.outputs, strict=True):
         head.graph.node.append(onnx.helper.make_node("Identity", [output.name], [name]))
         output.name = name
     whole = onnx.compose.merge_models(encoder, head, [("features", head.graph.input[0].name)])
-    onnx.helper.set_model_props(whole, {"classes": json.dumps(model.classes), "input": described["input"]})
+    example = with_classifier("\n".join(described["example"]), bool(model.classes))
+    onnx.helper.set_model_props(
+        whole, {"classes": json.dumps(model.classes), "input": described["input"], "example": example}
+    )
 
     def write(temporary: Path) -> None:
         temporary.write_bytes(whole.SerializeToString())
         runtime.InferenceSession(temporary, providers=["CPUExecutionProvider"])
 
-    return replace_result(path, write)
+    return notes + replace_result(path, write)
 
 
-def _traced(model: Model, vectors: torch.Tensor) -> Any:
+def _traced(model: Model, vectors: Tensor) -> Any:
     """Return the model in ONNX, checked on ``vectors``."""
-    with redirect_stdout(io.StringIO()):  # older versions of onnxscript print
-        program = torch.onnx.export(
-            model.eval(), (vectors[[0, -1]],), dynamo=True, verbose=False, input_names=["vectors"],
-            output_names=model.outputs, dynamic_shapes=[{0: torch.export.Dim("batch", min=1)}],
-        )  # fmt: skip
-    assert program is not None
-    traced = program.model_proto
+    head, sizes = _Head(model).eval(), {0: torch.export.Dim("batch", min=1)}
+    traced = traced_for_onnx(head, vectors[[0, -1]], sizes, "vectors", model.outputs).model_proto
     session = require("onnxruntime", "onnx").InferenceSession(
         traced.SerializeToString(), providers=["CPUExecutionProvider"]
     )
     found = session.run(None, {"vectors": vectors.numpy()})
-    for name, theirs, ours in zip(model.outputs, found, model(vectors), strict=True):
+    for name, theirs, ours in zip(model.outputs, found, head(vectors), strict=True):
         # rounding may decide a tie between two neighbours or classes in another way
         if np.isclose(theirs, ours.numpy(), rtol=1e-3, atol=1e-3).mean() < 0.9:
             raise UsageError(f"--onnx: ONNX Runtime computes another '{name}'; the file was not written")

@@ -105,7 +105,7 @@ def _write_table(result: Classification, out: Place) -> Place:
                 out, result.embedded.part, result.table, result.predictions.model.classes
             )
     else:
-        notes = write_result(out, result.table)
+        notes = write_result(out, result.whole_table)
         if isinstance(out, Path) and out.match(f"{CLASSES.stem}*{CLASSES.suffix}"):
             OwnTables.of(result.embedded.source, result.labels_name).remember(out)
     result.notes += notes

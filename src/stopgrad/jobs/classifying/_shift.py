@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import Any, TypedDict
 
 import torch
-from safetensors.torch import save
 from torch import Tensor
 
 from stopgrad._utils.files import write_text
@@ -16,15 +15,16 @@ from stopgrad._utils.progress import phase
 from stopgrad._utils.shell import quote
 from stopgrad.classifiers.alignment import AFFECTED, ASSUMES, TWICE, aligned, fewest_images, obstacle
 from stopgrad.classifiers.model import BATCH, Model
-from stopgrad.classifiers.shift import FEWEST, LIMIT, Shift, lowered, measure_shift, unfamiliar_share
+from stopgrad.classifiers.shift import FEWEST, LIMIT, Shift, halved, lowered, measure_shift, unfamiliar_share
 from stopgrad.classifiers.space import Space
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.jobs.classifying._own_tables import CLASSES, OwnTables
+from stopgrad.jobs.classifying._read_only import unless_read_only
 from stopgrad.jobs.classifying._side_by_side import examples_of, examples_of_run, side_by_side
 from stopgrad.jobs.fitting import UNFAMILIAR, Predictions
 from stopgrad.jobs.images import EmbeddedImages, ImageSource
 from stopgrad.jobs.inference import Inference
-from stopgrad.jobs.model_files import FILE, SavedModel, save_model
+from stopgrad.jobs.model_files import FILE, SavedModel, model_digest
 
 COMPARED, ALIGNED = 100, 600
 """Least numbers of random images that are compared, and that are aligned."""
@@ -57,7 +57,7 @@ class ShiftComparison:
     obstacle: str | None
     asked: bool
     saved: SavedModel
-    file: Path
+    file: Path | None
     remaining: Shift
     """The shift from ``saved``."""
 
@@ -65,11 +65,6 @@ class ShiftComparison:
     def is_aligned(self) -> bool:
         """Whether an aligned classifier is applied, of now or of earlier."""
         return self.saved.metadata.aligned_from is not None
-
-    @property
-    def keeps_numbers(self) -> bool:
-        """Whether a shift leaves confidence and intervals as they are, as programs for format 1 expect."""
-        return self.saved.version == 1
 
 
 def compare(saved: SavedModel, file: Path, images: Inference, align: bool) -> ShiftComparison:
@@ -82,28 +77,24 @@ def compare(saved: SavedModel, file: Path, images: Inference, align: bool) -> Sh
     found = ShiftComparison(saved, file, shift, reason, align, saved, file, shift)
     if not align:
         return found
-    origin = _digest(model)
-    chosen: Path | None = None
+    origin = model_digest(model)
+    chosen: tuple[SavedModel, Path | None] | None = None
     if reason is None:
         chosen = _save_aligned(saved, origin, images, shift)
     elif shift.shifted or shift.images < fewest_images(model):
         candidates = {path: one for path, one in _earlier(images.source, origin) if _knows(one, vectors)}
         if not shift.shifted:  # too few to tell, so an alignment must fit better than the original
             candidates[file] = model
-        chosen = _best_fitting(candidates, vectors)
-    if chosen is None or chosen == file:
+        if (best := _best_fitting(candidates, vectors)) is not None and best != file:
+            chosen = SavedModel.read(best), best
+    if chosen is None or (remaining := measure_shift(chosen[0].model, vectors)).shifted:
         return found
-    saved = SavedModel.read(chosen)
-    remaining = measure_shift(saved.model, vectors)
-    return found if remaining.shifted else replace(found, saved=saved, file=chosen, remaining=remaining)
+    return replace(found, saved=chosen[0], file=chosen[1], remaining=remaining)
 
 
-def _digest(model: Model) -> str:
-    """Hash what a model computes. Its file also names the run, and so differs if a copy of that writes it."""
-    return hashlib.sha256(json.dumps(model.classes).encode() + save(model.state_dict())).hexdigest()
-
-
-def _save_aligned(saved: SavedModel, origin: str, images: Inference, shift: Shift) -> Path:
+def _save_aligned(
+    saved: SavedModel, origin: str, images: Inference, shift: Shift
+) -> tuple[SavedModel, Path | None]:
     source = images.source
     rows, vectors = images.sample(max(ALIGNED, shift.images))
     with phase("Aligning", kept=False):
@@ -114,8 +105,11 @@ def _save_aligned(saved: SavedModel, origin: str, images: Inference, shift: Shif
     classes = [model.classes[number] for number in model.scores(vectors).argmax(1).tolist()]
     examples = examples_of(source.images.part, rows, classes)
     metadata = replace(saved.metadata, aligned_from=origin)
-    save_model(model, metadata, file, source.loaded, exact=saved.exact, examples=examples)
-    return file
+    saved = saved._replace(model=model, metadata=metadata, gate=None, examples=examples, cautious=True)
+    with unless_read_only("the aligned classifier", images.notes):
+        saved.write(file)
+        return saved, file
+    return saved, None
 
 
 def _earlier(source: ImageSource, origin: str) -> Iterator[tuple[Path, Model]]:
@@ -143,30 +137,42 @@ def _best_fitting(models: Mapping[Path, Model], vectors: Tensor) -> Path | None:
 
 
 def report_shift(
-    found: ShiftComparison, embedded: EmbeddedImages, predictions: Predictions, commands: list[str]
+    found: ShiftComparison,
+    embedded: EmbeddedImages,
+    predictions: Predictions,
+    commands: list[str],
+    notes: list[str],
 ) -> None:
     """Add the comparison to the figures, lower the confidence, and draw shifted images beside the old."""
     shift, columns, source = found.shift, predictions.columns, embedded.source
-    if (classes := predictions.model.classes) and not found.keeps_numbers:
+    if classes := predictions.model.classes:
         unfamiliar = torch.tensor([flag == UNFAMILIAR for flag in columns["flag"]])
-        confidence = lowered(torch.tensor(columns["confidence"]), found.remaining, len(classes), unfamiliar)
+        confidence = torch.tensor(columns["confidence"])
+        if found.saved.cautious:
+            confidence, unfamiliar = (
+                halved(confidence, unfamiliar, len(classes)),
+                torch.zeros_like(unfamiliar),
+            )
+        confidence = lowered(confidence, found.remaining, len(classes), unfamiliar)
         columns["confidence"] = [round(value, 4) for value in confidence.tolist()]
-    elif found.remaining.shifted and not found.keeps_numbers:  # the intervals were measured on the old images
+    elif found.remaining.shifted:  # the intervals were measured on the old images
         columns["low"] = columns["high"] = [None] * len(embedded.ids)
-    picture = source.loaded.folder.path / f"shift{source.suffix}.svg"
-    if shift.shifted:
-        old = found.original.examples or examples_of_run(source)
-        new = examples_of(source.images.part, embedded.rows, columns.get("class"), list(old))
-        write_text(picture, side_by_side(old, new, of_run=not found.original.examples))
-    else:
-        picture.unlink(missing_ok=True)
+    picture, file = None, source.loaded.folder.path / f"shift{source.suffix}.svg"
+    with unless_read_only("the picture of the shift", notes):
+        if shift.shifted:
+            old = found.original.examples or examples_of_run(source)
+            new = examples_of(source.images.part, embedded.rows, columns.get("class"), list(old))
+            write_text(file, side_by_side(old, new, of_run=not found.original.examples))
+            picture = str(file)
+        elif file.exists():
+            file.unlink()
     figures = ShiftFigures(
         distance=round(shift.distance, 3),
         affected=round(shift.affected, 3),
         images=shift.images,
         declined=found.obstacle if found.asked and found.saved is found.original else None,
         says=_sentences(found),
-        picture=str(picture) if shift.shifted else None,
+        picture=picture,
         next=commands,
     )
     predictions.figures.update(shifted=shift.shifted, shift=figures, aligned=found.is_aligned)
@@ -197,14 +203,7 @@ def _sentences(found: ShiftComparison) -> list[str]:
         says = [f"Too few images to tell whether they differ from {those}."]
     else:
         says = [f"No shift was found between these images and {those}."]
-    if found.remaining.shifted and found.keeps_numbers:
-        what = (
-            "classes, their counts and their confidence"
-            if found.saved.model.classes
-            else "values and their intervals"
-        )
-        says.append(f"Do not rely on the {what}.")
-    elif found.remaining.shifted and found.saved.model.classes:
+    if found.remaining.shifted and found.saved.model.classes:
         says.append("Do not rely on the classes and their counts. The confidence has been lowered.")
     elif found.remaining.shifted:
         says.append("Do not rely on the values. Their intervals do not hold, and are left out.")

@@ -37,7 +37,7 @@ def examples_of(
 
 
 def examples_of_run(source: ImageSource) -> Thumbnails:
-    """Return some of the run's images, if they are still there. Classifiers of format 1 have none."""
+    """Return some of the run's images, if they are still there. They stand in for a classifier's own."""
     try:
         part = ImageSource.unlabelled(source.home).images.part
     except UsageError:

@@ -53,7 +53,8 @@ class Classified(TableResult):
     """False if a saved classifier was applied."""
     question: str | None
     """The heading of the labels."""
-    classifier: str
+    classifier: str | None
+    """Its file; None if a new one could not be saved, because the run is read-only."""
     replaced: str | None
     """The copy of an earlier classifier."""
     maps: str | None

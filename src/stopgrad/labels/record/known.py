@@ -10,7 +10,7 @@ from scipy.sparse import coo_array
 from scipy.sparse.csgraph import connected_components
 from torch import Tensor
 
-from stopgrad.classifiers.earlier import added_to
+from stopgrad.classifiers.earlier import UNDISCLOSED, added_to
 from stopgrad.classifiers.labels import Earlier, Ints, Labels, Mask
 from stopgrad.labels.interpreter import meanings, same
 
@@ -56,7 +56,8 @@ class KnownLabels:
         labels = added_to(earlier, self.labels, same, self.group_names)
         note = f"with {len(earlier.names):,} earlier labels; the figures count only those of this folder"
         if labels.earlier is not None and labels.earlier.shares_groups:
-            note += "; some groups are in both, so new groups are scored without the earlier labels"
+            are = "may be" if UNDISCLOSED in earlier.groups else "are"
+            note += f"; some groups {are} in both, so new groups are scored without the earlier labels"
         elif self.group_names and not earlier.groups:
             note += "; the earlier ones name no groups, and are taken to be of others"
         return replace(self, labels=labels, notes=(*self.notes, note))
