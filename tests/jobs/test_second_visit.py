@@ -101,8 +101,6 @@ def test_a_correction_changes_no_key(prepared_run, by_hand):
         save(page, f"00{number}.png", name)
     if by_hand:
         FILE.write_text(FILE.read_text().replace("000.png,c", "000.png,b"))
-        assert "the table is used as it is" in str(sg.classify(prepared_run).notes)
-        page.post("lost", params={"restore": False})
     else:
         save(page, "000.png", "b", before="c")
     assert keys(open_page(prepared_run)) == list("cab")

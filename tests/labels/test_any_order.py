@@ -122,7 +122,7 @@ class Labelling(RuleBasedStateMachine):
         self.is_remembered = True
         if old_copy_is_saved:
             self.at(self.table).write_bytes(old)
-            self.record(writing=True).restore_lost()
+            self.record(writing=True).save({}, {})  # as the page does when it notices
 
     def corrected(self, number):
         return "2+"
@@ -200,7 +200,7 @@ class Labelling(RuleBasedStateMachine):
             (number // EACH, group) for number, group in zip(numbers, known.groups.tolist(), strict=True)
         }
         assert len(pairs) == len(dict(pairs)) == len(known.groups.unique())
-        assert record.lost() == {}
+        assert record.disputed() == {}
 
 
 class CoinFlips(Labelling):

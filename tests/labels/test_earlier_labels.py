@@ -61,9 +61,9 @@ def test_confirmed_labels_come_back_even_to_a_renamed_image():
         Path("data", name).rename(f"data/new{name}")
         wanted[f"new{name}"] = wanted.pop(name)
     _, record = ImageSource.labelled(Inputs.open("run", "data", "page.csv", "cpu"), writing=True)
-    assert len(record.lost()) == 7
-    record.restore_lost()
-    assert (labels_of(record), record.lost()) == (wanted, {})
+    assert len(record.disputed()) == 7
+    record.save(record.disputed(), {})
+    assert (labels_of(record), record.disputed()) == (wanted, {})
 
 
 def test_the_table_in_the_run_is_still_the_default():

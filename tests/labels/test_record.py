@@ -112,7 +112,7 @@ def test_suggest_beside_subfolders_adds_to_them_whatever_their_names(name):
     answer(record, "unlabeled/16.png", name)
     record.continued_in(Path("todo.csv")).ask({record.row_of["unlabeled/17.png"]: CHOSEN})
     fill("todo.csv", lambda _: name)
-    assert record.lost() == {}
+    assert record.disputed() == {}
     for table in ("todo.csv", shutil.copy("todo.csv", "mailed.csv")):
         assert sorted(labels_of(opened(table)).values()) == sorted(["cat"] * 8 + [name] * 10)
 
@@ -210,7 +210,7 @@ def test_correcting_renaming_and_merging_keep_how_labels_were_asked():
     answer(record, name, "cat", before="dog")
     with pytest.raises(Conflict):
         answer(record, "0.png", "fox")
-    assert (record.rename("cat", "Cat"), record.rename("dog", "CAT")) == (2, 1)
+    assert (len(record.rename("cat", "Cat")), len(record.rename("dog", "CAT"))) == (2, 1)
     assert sorted(opened("labels.csv").read().labels.entries().values()) == [("Cat", "")] * 2 + [
         ("Cat", RANDOM)
     ]
@@ -257,7 +257,7 @@ def test_a_kill_between_any_two_writes_loses_nothing(tmp_path, monkeypatch):
         monkeypatch.chdir(moment)
         swap("0.png", "1.png")
         found.append(labels_of(record := opened("l.csv")))
-        assert record.lost() == {}
+        assert record.disputed() == {}
     assert found == [{"1.png": "cat"}] * 2 + [{"1.png": "cat", "0.png": "dog"}] * 2
 
 

@@ -68,7 +68,7 @@ class Finder:
             raise UsageError(f"{layers.missing}; name that table with --labels, or {last} to do without it")
         if self.scope.writing:
             return self.writable(layers)
-        if not said.classes and not said.lost and len(layers.tables) == 1:
+        if not said.classes and not said.disputed and len(layers.tables) == 1:
             layers = self._base()
             layers.notes += said.notes
         else:

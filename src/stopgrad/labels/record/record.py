@@ -127,12 +127,17 @@ class Record:
         """Return how many rows of the tables are about none of the images."""
         return sum(said.without_file for said in self._said())
 
-    def save(self, changes: Mapping[int, Entry], before: Mapping[int, str]) -> dict[int, Entry]:
+    def save(
+        self, changes: Mapping[int, Entry], before: Mapping[int, str], order: list[str] | None = None,
+        exactly: bool = False,
+    ) -> dict[int, Entry]:  # fmt: skip
         """Save a person's answers, all or none. Return them with the classes' usual spelling.
 
         Args:
             changes: new entries by row. An empty one takes an answer back.
             before: the labels that the person saw; none for rows that are left out.
+            order: a new `class_order`.
+            exactly: whether the entries were in the table before, and are written as they are.
 
         Raises:
             Conflict: if an image has another label by now.
@@ -141,40 +146,50 @@ class Record:
             if any(line.value is not None for line in said.lines.values()):
                 raise UsageError(f"Not saved: {self.path} holds measurements; add to it with --suggest.")
             # a class whose labels all change may get another spelling
-            classes = {line.label for row, line in lines.items() if line.label and row not in changes}
-            earlier = [] if self._earlier is None else self._earlier.names.tolist()
-            classes.update(earlier)
-            existing = dict.fromkeys(line.label for line in lines.values())
-            spelled = {}
+            others = [line.label for row, line in lines.items() if line.label and row not in changes]
+            classes = dict.fromkeys(others + ([] if self._earlier is None else self._earlier.names.tolist()))
+            existing, spelled = {line.label for line in lines.values()}, {}
             for row, (typed, asked) in changes.items():
                 now = lines.get(row, Line("", ""))
-                label = typed if not typed or typed in existing else class_name(typed, classes)
+                label = typed if exactly or not typed or typed in existing else class_name(typed, classes)
                 if now.label not in (before.get(row, ""), label):
                     name = self.ids[row]
                     raise Conflict(f"Not saved: {name} has meanwhile been labelled '{now.label}' elsewhere.")
                 if label and now.label:  # a correction does not change how the image was picked
                     asked = now.asked
-                elif asked == RANDOM != now.asked and self._draw.lots[row] >= RESERVED:
+                elif asked == RANDOM != now.asked and self._draw.lots[row] >= RESERVED and not exactly:
                     raise UsageError(f"{self.ids[row]} is not in the random sample")
                 spelled[row] = Entry(label, asked)
-            said.history.keep_order([*existing, *earlier], classes, spelled.values())
+            history = said.history
+            history.class_order = history.class_order if order is None else order
+            history.class_order = history.ordered([*classes, *(entry.label for entry in spelled.values())])
             self._write(said, spelled, confirm=True)
         return spelled
 
-    def in_order(self, classes: Iterable[str]) -> list[str]:
-        """Return classes in the order of the page's keys, which no edit of the table changes."""
+    def rename(self, old: str, new: str) -> dict[int, Entry]:
+        """Give a class another name, which may be that of a second class. Return the new entries."""
         with self._threads:
-            return self._said()[-1].history.in_order(classes) if self.tables else list(classes)
-
-    def rename(self, old: str, new: str) -> int:
-        """Give a class another name, which may be that of a second class. Return the number of labels."""
-        with self._threads:
-            if (earlier := self.read().labels.earlier) is not None and old in earlier.names:
+            labels = self.read().labels
+            if labels.earlier is not None and old in labels.earlier.names:
                 raise UsageError(f"'{old}' is a class of the earlier labels, and keeps its name.")
-            rows = [row for row, entry in self.read().labels.entries().items() if entry.label == old]
+            rows = [row for row, entry in labels.entries().items() if entry.label == old]
             if not old or not rows or not new.strip():
                 raise UsageError("A class needs a name." if rows else f"There is no class '{old}'.")
-            return len(self.save(dict.fromkeys(rows, Entry(new)), dict.fromkeys(rows, old)))
+            order, others = self.class_order(), [name for name in labels.classes if name != old]
+            if (name := new if new == old else class_name(new, others)) not in others:  # it keeps its key
+                order = [name if one == old else old if one == name else one for one in order]
+            return self.save(dict.fromkeys(rows, Entry(name)), dict.fromkeys(rows, old), order)
+
+    def class_order(self) -> list[str]:
+        """Return the classes in the order of the page's keys. One without labels keeps its place."""
+        with self._threads:
+            classes, table = self.read().labels.classes, self._layers.tables[-1]
+            order = table.read().history.ordered(classes)
+            if order != table.read().history.class_order and self.path.exists():
+                with suppress(UsageError), table.changing() as said:  # else an edit could change the keys
+                    said.history.class_order = order
+                    said.history.save(table.folder)
+            return order
 
     def ask(self, wanted: Mapping[int, str]) -> None:
         """Add empty lines for images, with how each was picked. They replace earlier unanswered choices."""
@@ -186,29 +201,27 @@ class Record:
                     changes[row] = Entry("", asked)
             self._write(said, changes)
 
-    def lost(self) -> dict[int, Entry]:
-        """Return the labels that the page has saved, but that the table no longer has."""
+    def disputed(self) -> dict[int, Entry]:
+        """Return the page's answer for the rows that an editor has changed too. `save` brings it back."""
         with self._threads:
-            return _entries(self._said()[-1].lost) if self.tables else {}
+            return _entries(self._said()[-1].disputed) if self.tables else {}
 
-    def restore_lost(self) -> None:
-        """Write them into the table again."""
+    def keep_edits(self, rows: Iterable[int]) -> None:
+        """Accept what the table has in these rows, if they are `disputed`."""
         with self._changing() as (said, _):
-            self._write(said, _entries(said.lost), confirm=True)
+            self._layers.tables[-1].settle(said, said.disputed.keys() & set(rows))
 
-    def forget_lost(self) -> None:
-        """Accept that the user has removed or changed them."""
-        with self._changing() as (said, _):
-            for line in said.lost.values():
-                del said.history.confirmed[line.key]
-            said.history.save_confirmed(self._layers.tables[-1].folder)
+    def restored(self) -> dict[int, Entry] | None:
+        """Return `Said.restored` of the last table. Any `save` writes these answers into the file again."""
+        with self._threads:
+            return self._said()[-1].restored
 
     def continued_in(self, path: Path, keep: bool = True) -> "Record":
         """Return a record that writes another table. To ``keep`` the labels so far, they are copied there.
 
         A table that has only other classes is about another question, and gets none.
         """
-        self._layers.notes += self._about_lost()
+        self._layers.notes += self._about_merge()
         self._last = None
         if self._layers.tables[-1].is_at(path):
             return self
@@ -411,8 +424,8 @@ class Record:
             yield f"{counted(count, 'random image')} got no label; the figures leave out such images"
         if overruled:
             yield f"{self.path} overrules your other labels for {some(self.ids[row] for row in overruled)}"
-        if not self._finder.scope.writing:  # the page offers to restore them
-            yield from self._about_lost()
+        if not self._finder.scope.writing:  # the page says it in its own way
+            yield from self._about_merge()
         for earlier in self._layers.for_groups:
             answered = [row for row, line in earlier.read().lines.items() if line.label and line.asked]
             if not earlier.is_of_run and (count := int((~labels.known[answered]).sum())):
@@ -421,12 +434,18 @@ class Record:
                     "give these tables to --labels and --out of stopgrad label --suggest"
                 )
 
-    def _about_lost(self) -> Iterator[str]:
-        if lost := len(self.lost()):
-            yield (
-                f"{self.path}: {counted(lost, 'label')} of the page changed or removed; the table is used as "
-                "it is. In stopgrad label, choose 'Keep my edits' or 'Restore them'"
-            )
+    def _about_merge(self) -> Iterator[str]:
+        for table in self._layers.tables[-1:]:
+            if disputed := table.read().disputed:
+                yield (
+                    f"{self.path} and the page disagree about {some(self.ids[row] for row in disputed)}; the "
+                    "table is used as it is, until you choose in stopgrad label"
+                )
+            if restored := table.read().restored:
+                yield (
+                    f"{self.path} lacks the page's last answers for {some(self.ids[row] for row in restored)}"
+                    ", as an older copy would; they are used, unless you take them back in stopgrad label"
+                )
 
     @contextmanager
     def _changing(self) -> Iterator[tuple[Said, dict[int, Line]]]:

@@ -5,7 +5,8 @@ A *key* is the text by which a line of the table names its image.
 
 import json
 import os
-from collections.abc import Iterable, Iterator, Set
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Set
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -22,6 +23,10 @@ from stopgrad.stored.formats import CONFIRMED, KEY, RECORD, Format
 _RECORD, _CONFIRMED = "record.json", "confirmed.json"
 LOTS = "lots.npz"
 """The file of the table's random sample."""
+KEYS = 10
+"""Number of classes that have a key in the page."""
+Step = dict[str, list[str]]
+"""One save of the page: for each key its label and ``asked`` before, and then both after."""
 
 
 @dataclass
@@ -57,7 +62,9 @@ class History:
         labels: its label at the last reading.
         unclear: the keys that were answered after their names had passed to other images.
         confirmed: what the page has saved. An editor may write an old copy over the table.
-        class_order: the classes in the order of the page's keyboard shortcuts.
+        steps: the saves of the page in their order; None if they were not recorded.
+        disputed: the page's answer, where an editor has changed the same row. The table holds meanwhile.
+        class_order: the classes in the order of the page's keyboard shortcuts, also those without labels.
     """
 
     images: dict[str, Fingerprint] = field(default_factory=dict)
@@ -65,6 +72,8 @@ class History:
     labels: dict[str, str] = field(default_factory=dict)
     unclear: set[str] = field(default_factory=set)
     confirmed: dict[str, Entry] = field(default_factory=dict)
+    steps: list[Step] | None = field(default_factory=list)
+    disputed: dict[str, Entry] = field(default_factory=dict)
     origin: Origin = field(default_factory=Origin)
     class_order: list[str] = field(default_factory=list)
 
@@ -82,6 +91,8 @@ class History:
         if (folder / _CONFIRMED).is_file():
             with _opened(folder / _CONFIRMED, CONFIRMED) as content:
                 history.confirmed = {key: Entry(*entry) for key, entry in content["labels"].items()}
+                history.disputed = {key: Entry(*entry) for key, entry in content.get("disputed", {}).items()}
+                history.steps = content.get("steps")
         return history
 
     def bind(self, key: str, image: Fingerprint | None) -> None:
@@ -90,25 +101,42 @@ class History:
             self.images[key] = image
             self.names.setdefault(key, image.name)
 
-    def forget(self, key: str) -> None:
-        """Free a key for whichever image has this name."""
-        for known in (self.images, self.names, self.labels, self.confirmed):
-            known.pop(key, None)
-        self.unclear.discard(key)
+    def forget(self, keys: Set[str]) -> None:
+        """Free keys for whichever images have these names."""
+        for known in (self.images, self.names, self.labels, self.confirmed, self.disputed):
+            for key in keys:
+                known.pop(key, None)
+        self.unclear -= keys
 
-    def in_order(self, classes: Iterable[str]) -> list[str]:
-        """Return each class once, in the ``class_order``. New ones come last."""
-        places = {name: place for place, name in enumerate(self.class_order)}
-        return sorted(dict.fromkeys(filter(None, classes)), key=lambda name: places.get(name, len(places)))
+    def forget_steps(self, keys: Set[str]) -> None:
+        """Take keys out of the ``steps``, so that the table alone says what they have."""
+        if keys and self.steps:
+            kept = ({key: both for key, both in step.items() if key not in keys} for step in self.steps)
+            self.steps = list(filter(None, kept))
 
-    def keep_order(self, before: Iterable[str], remaining: Set[str], saved: Iterable[Entry]) -> None:
-        """Update the ``class_order`` for new labels. A class that gets another name keeps its place."""
-        order, names = self.in_order(before), self.in_order(entry.label for entry in saved)
-        gone = [name for name in order if name not in remaining and name not in names]
-        new = [name for name in names if name not in order]
-        if gone and new:
-            order[order.index(gone[0])] = new.pop(0)
-        self.class_order = order + new
+    def answers(self) -> dict[str, Entry]:
+        """Return what the table should have for each key that the page has answered, skipped or emptied."""
+        last = {key: both for step in self.steps or () for key, both in step.items()}
+        return {key: Entry("", both[3]) for key, both in last.items() if not both[2]} | self.confirmed
+
+    def ordered(self, classes: Iterable[str]) -> list[str]:
+        """Return the ``class_order`` with all of these classes. A new one takes the first free key."""
+        present, order = dict.fromkeys(filter(None, classes)), list(self.class_order)
+        free, known = [at for at, name in enumerate(order[:KEYS]) if name not in present], set(order)
+        for name in (name for name in present if name not in known):
+            if free:
+                order[free.pop(0)] = name
+            else:
+                order.append(name)
+        return order
+
+    def follow_renames(self, labels: Mapping[str, str], kept: Iterable[str]) -> None:
+        """Pass a class's key on to its new name in ``labels``, unless other sources have ``kept`` it."""
+        gone = set(self.class_order).difference(labels.values(), kept)
+        changed = (key for key, old in self.labels.items() if old in gone and key in labels) if gone else ()
+        for (old, new), _ in Counter((self.labels[key], labels[key]) for key in changed).most_common():
+            if old in self.class_order and new not in self.class_order:
+                self.class_order[self.class_order.index(old)] = new
 
     def save(self, folder: Path) -> None:
         """Write all but the confirmed labels."""
@@ -123,9 +151,10 @@ class History:
         _write(folder / _RECORD, RECORD.stamped(content))
 
     def save_confirmed(self, folder: Path) -> None:
-        """Write the confirmed labels."""
-        if self.confirmed or (folder / _CONFIRMED).exists():
-            _write(folder / _CONFIRMED, CONFIRMED.stamped({"labels": self.confirmed}))
+        """Write the confirmed labels, with their steps and disputes."""
+        if self.confirmed or self.steps or (folder / _CONFIRMED).exists():
+            content = {"labels": self.confirmed, "disputed": self.disputed, "steps": self.steps}
+            _write(folder / _CONFIRMED, CONFIRMED.stamped(content))
 
 
 def files_in(folder: Path) -> list[Path]:

@@ -1,6 +1,7 @@
 """One table of labels with its history: the only code that changes a user's table.
 
-Each change reads the file again, under a lock, and replaces it whole, so edits by others stay.
+Each change reads the file again, under a lock, and replaces it whole, so edits by others stay. If an editor
+has saved an older copy, `merging` puts the page's later answers back.
 """
 
 import hashlib
@@ -23,8 +24,9 @@ from stopgrad.labels.tables.sheet import OF_MAPS, Sheet, as_text, csv_text, is_n
 from stopgrad.labels.tables.spreadsheet import GivenTable, clean
 from stopgrad.labels.tables.table_columns import heading
 from stopgrad.labels.tracking.content import Contents
-from stopgrad.labels.tracking.history import LOTS, History, Origin, files_in, folder_beside, locked
+from stopgrad.labels.tracking.history import LOTS, History, Origin, Step, files_in, folder_beside, locked
 from stopgrad.labels.tracking.lines import Line, Lines, group_column, of_any_table, of_sheet
+from stopgrad.labels.tracking.merging import merge
 from stopgrad.labels.tracking.placing import DECODED, Placed, Placer
 from stopgrad.stored.answers import Entry
 from stopgrad.stored.run import RunFolder
@@ -56,10 +58,16 @@ class Scope:
 
 @dataclass(frozen=True, eq=False)
 class Said:
-    """What a table says at one moment: a line by row, and the confirmed labels that it has ``lost``."""
+    """What a table says at one moment: a line by row, with the page's answers merged in.
+
+    Attributes:
+        disputed: the page's answer for the rows that an editor has changed too.
+        restored: what the file has in the rows whose label was put back; None if it lacks nothing.
+    """
 
     lines: dict[int, Line]
-    lost: dict[int, Line]
+    disputed: dict[int, Line]
+    restored: dict[int, Entry] | None
     table: LabelTable
     notes: list[str]
     without_file: int
@@ -167,9 +175,12 @@ class Table:
             raise UsageError(f"Not saved: {self.place}: needs one column 'id' and one column 'label'")
         history.origin.group = group_column(sheet, self.settings, history) or history.origin.group
         column, touched = history.origin.group or "group", list[int]()
+        step: Step = {}
         for number, (row, entry) in enumerate(changes.items()):
             lines = self._lines_for(said, sheet, row, entry)
+            before = {line.at: [line.label, line.asked] for line in said.placed.lines.get(row, ())}
             for at in lines:
+                step[sheet.get(at, "id")] = [*before.get(at, Entry()), *entry]
                 sheet.put(at, "label", entry.label)
                 sheet.put(at, "asked", entry.asked)
                 if row in groups and any(entry) and not sheet.get(at, column):
@@ -177,8 +188,9 @@ class Table:
                 if (key := sheet.get(at, "id")) not in history.images:
                     self._placer.bind_one(key, row, history, decoded=number < DECODED)
             if entry.label or (row in said.lines and said.lines[row].label):
-                for line in filter(None, [*said.placed.lines.get(row, ()), said.lost.get(row)]):
+                for line in filter(None, [*said.placed.lines.get(row, ()), said.disputed.get(row)]):
                     history.confirmed.pop(line.key, None)
+                    history.disputed.pop(line.key, None)
             for key in (sheet.get(at, "id") for at in lines if entry.label):
                 history.labels[key] = entry.label
                 history.unclear.discard(key)
@@ -187,11 +199,21 @@ class Table:
             touched += [line.at for line in said.placed.lines.get(row, ()) if line.at is not None]
         sheet.put(sheet.top, "asked", sheet.get(sheet.top, "asked") or "asked")
         sheet.drop_bare(touched)
+        if not confirm:
+            history.forget_steps(step.keys())
+        elif step:
+            history.steps = [*(history.steps or ()), step]
         # In this order, a kill leaves no line without its image, and confirms nothing that was not saved.
         history.save(self.folder)
         real = Path(os.path.realpath(str(self.place)))  # replacing a link would leave its target behind
         write_text(real, csv_text(sheet.cells, sheet.separator))
         history.save_confirmed(self.folder)
+
+    def settle(self, said: Said, rows: Collection[int]) -> None:
+        """End the dispute about some rows in favour of the table. ``said`` is from `changing`."""
+        for row in rows:
+            del said.history.disputed[said.disputed[row].key]
+        said.history.save_confirmed(self.folder)
 
     def _lines_for(self, said: Said, sheet: Sheet, row: int, entry: Entry) -> list[int]:
         """Return the lines to put an entry in. Only a label replaces a cell such as NA."""
@@ -220,38 +242,41 @@ class Table:
 
     def _read(self) -> Said:
         scope, placer = self._scope, self._placer
+        history = History.read(self.folder)
         with self._named_in_errors():
-            sheet = self._sheet()
-        history = self._history(sheet)
+            sheet = self._sheet(is_answered=bool(history.confirmed))
+        history = self._history(history, sheet)
         found = self._lines(sheet, history)
-        confirmed = [Line(key, key, *entry) for key, entry in history.confirmed.items()]
         if self._is_first_reading and (scope.own or any(line.asked for line in found.lines)):
             if scope.own and self.is_at(scope.run.label_table):
                 placer.recall_run_for_own_table(found.lines, history)
+            confirmed = [Line(key, key) for key in history.confirmed]
             placer.recall_run([*found.lines, *confirmed], history, self._written())
         self._is_first_reading = not self.tracked
         placed = placer.place(found.lines, history)
         if outdated := placer.rewritten(placed, history):
-            for line in outdated:
-                history.forget(line.key)
+            history.forget(keys := {line.key for line in outdated})
+            history.forget_steps(keys)
+            found = self._lines(sheet, history)
+            placed = placer.place(found.lines, history)
+        is_text = sheet is not None and sheet.separator is not None and not is_new(self.place)
+        if (restored := merge(sheet if is_text else None, found.lines, placed, placer, history)) is not None:
             found = self._lines(sheet, history)
             placed = placer.place(found.lines, history)
         history.unclear |= placer.unclear(placed, history, self._written())
-        history.labels = {line.key: line.label for line in found.lines if line.key and line.label}
+        labels = {line.key: line.label for line in found.lines if line.key and line.label}
+        history.follow_renames(labels, scope.classes)
+        history.labels = labels
         history.unclear &= history.labels.keys()
         if history.unclear:
             placed = placer.place([_unless_unclear(line, history) for line in found.lines], history)
         with self._named_in_errors():
             lines = {row: placed.merged(row) for row in placed.lines}
-        saved = placer.place([line for line in confirmed if line.key in history.confirmed], history)
-        lost = {
-            row: line
-            for row, (*_, line) in saved.lines.items()
-            if row not in lines or same(lines[row].label) != same(line.label)
-        }
+        answers = [Line(key, key, *entry) for key, entry in history.disputed.items()]
+        disputed = {row: line for row, (*_, line) in placer.place(answers, history).lines.items()}
         notes = [*found.table.notes, *self._notes(placed, history)]
         unknown = found.table.rows_without_file + len(placed.missing) + len(placed.replaced)
-        return Said(lines, lost, found.table, notes, unknown, placed, history, sheet)
+        return Said(lines, disputed, restored, found.table, notes, unknown, placed, history, sheet)
 
     def _bytes_of(self, file: Place) -> bytes:
         """Return what shows whether a file must be parsed again before writing. Its time is too coarse."""
@@ -265,13 +290,13 @@ class Table:
         is_known = isinstance(self.place, Path) and self.place.is_file()
         return stamp_of(self.place).modified if is_known else time.time_ns()
 
-    def _sheet(self) -> Sheet | None:
+    def _sheet(self, is_answered: bool) -> Sheet | None:
         """Return the cells, if the table has our form, or can take it for labelling."""
         settings, contents = self.settings, self._scope.contents
         if heading(settings.label or "label") != "label" or heading(settings.image or "id") != "id":
             return None
         sheet = Sheet.of_rows(self._given.rows()) if self._given else Sheet.read(self.place)
-        if sheet is None or "asked" in sheet.headings or self._of_refit:
+        if sheet is None or "asked" in sheet.headings or self._of_refit or is_answered:
             return sheet
         if not self._scope.writing:
             return None
@@ -284,13 +309,12 @@ class Table:
         names_folders = any(key.rstrip("/").rpartition("/")[2] in folders for key in keys)
         return None if names_folders or any(map(contents.names.is_ambiguous, keys)) else sheet
 
-    def _history(self, sheet: Sheet | None) -> History:
-        """Read the history. A CSV file that was saved as a workbook passes its own on."""
-        history = History.read(self.folder)
-        if is_new(self.place) and not history.confirmed:  # of a table that was deleted
+    def _history(self, history: History, sheet: Sheet | None) -> History:
+        """Return the history that holds for a sheet. A CSV file passes its own on to a workbook."""
+        if is_new(self.place) and not (history.confirmed or history.disputed):  # of a table that was deleted
             return History()
-        if sheet is None or "asked" not in sheet.headings:  # another table was saved over ours
-            history.origin = Origin()
+        if sheet is None or not ("asked" in sheet.headings or history.confirmed):
+            history.origin = Origin()  # another table was saved over ours
         if sheet is None or not isinstance(self.place, Path) or self.place.suffix.lower() == ".csv":
             return history
         earlier = History.read(folder := folder_beside(self.place.with_suffix(".csv")))
@@ -325,10 +349,9 @@ class Table:
         present = (
             line for lines in (*placed.lines.values(), placed.missing, placed.replaced) for line in lines
         )
-        for key in history.images.keys() - {line.key for line in present} - history.confirmed.keys():
-            # a table of another form shows only the lines of this folder that have a value
-            if said.sheet is not None:
-                history.forget(key)
+        if said.sheet is not None:  # another form shows only the lines of this folder that have a value
+            answered = history.confirmed.keys() | history.disputed.keys()
+            history.forget(history.images.keys() - {line.key for line in present} - answered)
         with suppress(OSError):  # labels can be used where nothing can be written
             history.save(self.folder)
             history.save_confirmed(self.folder)

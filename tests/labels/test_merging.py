@@ -1,0 +1,119 @@
+"""An editor saves the table while the page goes on: both keep their rows."""
+
+import json
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from stopgrad.classifiers.labels import CHOSEN, RANDOM, RESERVED, Entry
+
+from .conftest import labels_of, opened, read, write
+
+pytestmark = pytest.mark.usefixtures("data")
+FILE = Path("labels.csv")
+
+
+@pytest.fixture
+def page():
+    """A record with the label "a" for the images 0 to 4."""
+    record = opened(FILE, writing=True)
+    for number in range(5):
+        answer(record, number, "a")
+    return record
+
+
+def answer(record, number, label):
+    name = f"{number}.png"
+    entry = Entry(label, CHOSEN if label else "")
+    record.save({record.row_of[name]: entry}, {record.row_of[name]: labels_of(record).get(name, "")})
+
+
+def save(rows, **edits):
+    """Save a copy with new labels, such as n3="b"; None deletes the row."""
+    rows = [row | {"label": edits.get(f"n{row['id'][:-4]}", row["label"])} for row in rows]
+    write(FILE, [row for row in reversed(rows) if row["label"] is not None])
+
+
+def now(record):
+    """Return the labels of the images 0 to 9 as one word, which a new command must read too."""
+    labels = labels_of(record)
+    assert labels_of(opened(FILE)) == labels
+    return "".join(labels.get(f"{number}.png", ".") for number in range(10))
+
+
+def test_both_sides_keep_their_rows_without_a_question(page):
+    copy = read(FILE)
+    for number, label in ((5, "b"), (6, "b"), (0, "c"), (1, "")):
+        answer(page, number, label)
+    save(copy, n2="d", n3=None, n4="")
+    assert (now(page), page.disputed()) == ("c.d..bb...", {})
+    assert "as an older copy would" in str(opened(FILE).read().notes)
+    answer(page, 7, "b")
+    assert sorted(row["label"] for row in read(FILE)) == ["", *"bbbcd"]
+    save(copy, n2="e", n3=None, n4="")  # the spreadsheet has stayed open
+    assert (now(page), page.disputed()) == ("c.e..bbb..", {})
+
+
+def test_edits_of_the_present_table_all_hold(page):
+    save(read(FILE), n1=None, n4="")
+    assert now(page) == "a.aa......"
+    save(read(FILE), n0="b")
+    assert now(page) == "b.aa......"
+    save(read(FILE), n0="a")
+    assert (now(page), page.restored()) == ("a.aa......", None)
+
+
+@pytest.mark.parametrize("pages_wins", [True, False])
+def test_only_a_row_that_both_changed_is_disputed(page, pages_wins):
+    copy, row = read(FILE), page.row_of["0.png"]
+    for number, label in ((5, "b"), (0, "b"), (1, "b")):
+        answer(page, number, label)
+    save(copy, n0="c", n1="b")
+    answer(page, 6, "b")
+    assert (now(page), opened(FILE).disputed()) == ("cbaaabb...", {row: Entry("b", CHOSEN)})
+    if pages_wins:
+        page.save(page.disputed(), {row: "c"})
+    else:
+        page.keep_edits([row])
+    save(copy, n0="c", n1="b")
+    assert (now(page), page.disputed()) == (f"{'cb'[pages_wins]}baaabb...", {})
+
+
+def test_a_deleted_column_asked_comes_back(page):
+    drawn = int(np.flatnonzero((page.read().lots < RESERVED) & page.read().labels.open)[0])
+    page.save({drawn: Entry("b", RANDOM)}, {})
+    before = page.read().labels.entries() | {page.row_of["0.png"]: Entry("c", CHOSEN)}
+    save([{"id": row["id"], "label": row["label"]} for row in read(FILE)], n0="c")
+    assert opened(FILE).read().labels.entries() == page.read().labels.entries() == before
+
+
+def test_a_copy_from_before_the_pages_first_answer():
+    FILE.write_text("id,label\n0.png,a\n1.png,a\n2.png,\n")
+    copy, page = read(FILE), opened(FILE, writing=True)
+    for number in (2, 3, 4):
+        answer(page, number, "b")
+    save([*copy, {"id": "4.png", "label": "b"}], n1="c")
+    assert (now(page), page.disputed()) == ("acbbb.....", {})
+
+
+def test_a_deleted_table_is_asked_about(page):
+    FILE.unlink()
+    answer(page, 5, "b")
+    assert (now(page), len(page.disputed())) == (".....b....", 5)
+    page.save(page.disputed(), {})
+    assert (now(page), page.disputed()) == ("aaaaab....", {})
+
+
+def test_a_question_of_the_last_release_stays_open(page):
+    file = Path(".labels.csv.stopgrad/confirmed.json")
+    file.write_text(json.dumps({"format": 1, "labels": json.loads(file.read_text())["labels"]}))
+    save(read(FILE), n1=None)
+    assert opened(FILE).disputed() == opened(FILE).disputed() == {page.row_of["1.png"]: Entry("a", CHOSEN)}
+
+
+def test_classes_that_are_renamed_in_the_table_keep_their_keys(page):
+    for number, label in ((5, "b"), (6, "c"), (7, "b")):
+        answer(page, number, label)
+    save(read(FILE), n5="z", n7="z", n6="y")
+    assert opened(FILE, writing=True).class_order() == ["a", "z", "y"]
