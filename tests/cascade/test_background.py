@@ -28,7 +28,10 @@ from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling._cascade import CascadeRounds
 from stopgrad.jobs.labelling._improvement import Improvement
 from stopgrad.jobs.labelling._new_run import NewRun, new_run_for
+from stopgrad.jobs.labelling.commands import described
+from stopgrad.jobs.labelling.figures import assess
 from stopgrad.jobs.labelling.labelling import Labelling
+from stopgrad.jobs.labelling.offers import members, next_images
 from stopgrad.jobs.model_files import SavedModel
 from stopgrad.label_page.api import LabelPage
 from stopgrad.label_page.background import Background
@@ -90,12 +93,12 @@ def test_labelling_begins_on_the_runs_vectors_and_draws_from_the_whole_folder(ch
     assert not work.supply.cheap.computed.any()
     drawn = []
     for only_random in (False, False, False, True, True, True):
-        offers = work.offers(only_random)
+        offers = next_images(work, only_random)
         work.record.save({row: Entry(kind(work.record.ids[row]), asked) for row, asked, _ in offers}, {})
         drawn += [offer.row for offer in offers if only_random]
     assert drawn == np.argsort(work.record.read().lots)[:12].tolist()
     assert not set(drawn) <= set(work.pool.rows)
-    assert all(offer.suggestion == kind(work.record.ids[offer.row]) for offer in work.offers())
+    assert all(offer.suggestion == kind(work.record.ids[offer.row]) for offer in next_images(work))
 
     background = Background(work, Path("classes.csv"))
     background.start()
@@ -103,9 +106,9 @@ def test_labelling_begins_on_the_runs_vectors_and_draws_from_the_whole_folder(ch
     background.close()
     assert work.pool.exact[drawn].all()
     assert not work.pool.exact.all()
-    members = work.members("b", predicted=False) + work.members("b", predicted=True)
-    assert sorted(member.row for member in members) == list(range(1, 150, 3))
-    assert Labelling.open(Inputs.open(cheap_run, None, None, "cpu")).described()["reused"] == 150
+    found = members(work, "b", predicted=False) + members(work, "b", predicted=True)
+    assert sorted(member.row for member in found) == list(range(1, 150, 3))
+    assert described(Labelling.open(Inputs.open(cheap_run, None, None, "cpu")))["reused"] == 150
 
 
 def test_the_page_states_the_accuracy_that_classify_delivers(warm_run, monkeypatch):
@@ -117,7 +120,7 @@ def test_the_page_states_the_accuracy_that_classify_delivers(warm_run, monkeypat
     monkeypatch.setattr("stopgrad.jobs.labelling._cascade.fit_cascade", fit_and_keep)
     work = Labelling.open(Inputs.open(warm_run, None, None, "cpu"))
     for only_random in [False] * 5 + [True] * 6:
-        for row, asked, _ in work.offers(only_random):
+        for row, asked, _ in next_images(work, only_random):
             work.record.save({row: Entry(kind(work.record.ids[row]) if row % 5 else "a", asked)}, {})
     background = Background(work, Path("classes.csv"))
     background.start()
@@ -126,7 +129,7 @@ def test_the_page_states_the_accuracy_that_classify_delivers(warm_run, monkeypat
     uncertain = CascadeRounds(work.pool, work.record.read()).uncertain
     assert len(uncertain) > 0
     assert work.supply.full.known[uncertain].all()
-    shown, delivered = work.assess(), sg.classify(warm_run, "classes.csv", quiet=True)
+    shown, delivered = assess(work), sg.classify(warm_run, "classes.csv", quiet=True)
     saved = SavedModel.read(Path(delivered["classifier"]))
     model = saved.model
     torch.testing.assert_close(of_page[-1].model.state_dict(), model.state_dict())
@@ -137,7 +140,7 @@ def test_the_page_states_the_accuracy_that_classify_delivers(warm_run, monkeypat
     assert (shown["accuracy"], shown["confusions"]) == (delivered["accuracy"], delivered["confusions"])
 
     work.record.rename("c", "b")  # other labels for the same pool
-    work.assess()
+    assess(work)
     assert sorted(of_page[-1].model.classes) == ["a", "b"]
 
 
@@ -343,7 +346,7 @@ def test_a_large_folder_is_improved_by_a_small_network(is_adapted, images, has_o
 @pytest.mark.parametrize(("is_better", "used"), [(True, "finetuned1"), (False, "refit1")])
 @pytest.mark.usefixtures("small_encoder", "quick_probes")
 def test_the_page_goes_on_with_the_better_run_and_all_labels(idle, monkeypatch, is_better, used):
-    monkeypatch.setattr(Labelling, "improvement", Improvement(refits=True, finetunes=True))
+    monkeypatch.setattr(Improvement, "of", lambda *_: Improvement(refits=True, finetunes=True))
     monkeypatch.setattr(Background, "_in_process", lambda self, title, call, meanwhile: call())
     monkeypatch.setattr(Comparison, "matches", is_better)
 

@@ -54,7 +54,7 @@ def test_a_search_waits_for_the_batch_that_is_being_embedded(work, waves, monkey
 
 
 def test_a_refit_holds_the_lock(work, monkeypatch):
-    monkeypatch.setattr(Labelling, "refitted", lambda self: DEVICE._lock.locked())
+    monkeypatch.setattr("stopgrad.label_page.api.refitted", lambda self: DEVICE._lock.locked())
     page = LabelPage(work)
     page.refit()
     assert page.work is True

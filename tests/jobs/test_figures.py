@@ -10,7 +10,9 @@ from stopgrad.classifiers.labels import Entry
 from stopgrad.cli.classified import lines_of
 from stopgrad.errors import UsageError
 from stopgrad.jobs.inputs import Inputs
+from stopgrad.jobs.labelling.figures import assess
 from stopgrad.jobs.labelling.labelling import Labelling
+from stopgrad.jobs.labelling.offers import next_images
 from stopgrad.jobs.model_files import SavedModel
 
 from .conftest import KINDS, kind, paint, rows_of, write_rows
@@ -64,9 +66,9 @@ def test_the_page_says_that_copies_connect_most_groups(prepared_run):
     sg.classify(prepared_run, data="twice", labels="l.csv")
     work = Labelling.open(Inputs.open(prepared_run, "twice", "l.csv", "cpu"))
     for _ in range(6):
-        for row, asked, _ in work.offers(True):
+        for row, asked, _ in next_images(work, True):
             work.record.save({row: Entry(kind(work.record.ids[row]), asked)}, {})
-    shown = work.assess()
+    shown = assess(work)
     assert (shown["accuracy"]["value"], shown["new_groups"]) == (1, None)
     assert "Remove the copies" in " ".join(shown["notes"])
 

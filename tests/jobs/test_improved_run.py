@@ -8,6 +8,8 @@ import pytest
 import stopgrad as sg
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling._new_run import NewRun
+from stopgrad.jobs.labelling.commands import out_for
+from stopgrad.jobs.labelling.improving import refitted
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.runs.lineage import newest
 
@@ -25,9 +27,9 @@ def work(run, no_report):
 
 def test_label_goes_on_with_the_improved_run_and_other_commands_name_it(run, work, capsys):
     sg.classify(run, CLASSES, labels="labels.csv", quiet=True)
-    improved = work.refitted().refitted()
+    improved = refitted(refitted(work))
     assert improved.folder == newest(run) == Path(f"{run}-refit2")
-    assert improved.out_for(CLASSES) == CLASSES
+    assert out_for(improved, CLASSES) == CLASSES
     assert sg.suggest(run, 1, "labels.csv", quiet=True)["run"] == str(improved.folder)
     assert sg.suggest(run, 1, "other.csv", paint(Path("other"), range(300, 320)), quiet=True)["run"] == str(
         run
@@ -48,7 +50,7 @@ def test_the_folder_leads_to_the_improved_run_even_without_the_first(photos, run
 
     (begun := run_for("begun")).begin()
     shutil.copy(begun.out / "label-request.txt", run)
-    improved = work.refitted().folder
+    improved = refitted(work).folder
     assert run_for(run).out == improved
     shutil.rmtree(run)
     assert run_for(run).out == improved

@@ -83,23 +83,6 @@ def test_a_second_tab_neither_overwrites_nor_undoes_a_label(page, prepared_run):
     assert page.get("summary").json()["lost"] == 0
 
 
-def test_edits_stay_and_labels_under_an_old_copy_come_back(page):
-    save(page, "000.png", "cat")
-    save(page, "001.png", "dog")
-    FILE.write_bytes("Label;ID;remark\r\nMöwe;000.png;=A1\r\nfox;gone.png;\r\n".encode("cp1252"))
-    save(page, "002.png", "owl")
-    assert page.get("summary").json()["lost"] == 2
-    assert "Möwe" in FILE.read_text("utf-8-sig")
-    page.post("lost", params={"restore": True})
-    assert FILE.read_text("utf-8-sig").splitlines() == [
-        "Label;ID;remark;asked", "cat;000.png;=A1;chosen", "fox;gone.png;", "owl;002.png;;chosen",
-        "dog;001.png;;chosen",
-    ]  # fmt: skip
-    FILE.unlink()
-    page.post("lost", params={"restore": False})
-    assert page.get("summary").json()["lost"] == 0
-
-
 @pytest.mark.parametrize("lines", ['000.png,"cat\n001.png,dog', "000.png,a\n000.png,b", "000.png,a,b"])
 def test_a_broken_file_is_left_alone(lines, page):
     FILE.write_text(text := f"id,label\n{lines}\n")

@@ -150,6 +150,7 @@ def label(
         with display(not quiet):
             with phase("Starting", kept=False):
                 from stopgrad.explorer.app import create_app
+                from stopgrad.jobs.labelling.commands import described, warnings
                 from stopgrad.label_page.device_lock import DEVICE
                 from stopgrad.label_page.opening import open_page
             adapting = {"out": out, "time": time, "weights": weights}
@@ -164,10 +165,10 @@ def label(
                     model=model,
                     classifier=classifier,
                 )
-            for warning in page.work.warnings():
+            for warning in warnings(page.work):
                 note(warning)
         resources.callback(page.background.close)
-        about = {**page.work.described(), "address": _address(listener), "labels": str(page.work.record.path)}
+        about = {**described(page.work), "address": _address(listener), "labels": str(page.work.record.path)}
         app = create_app([page.work.folder], Path("results/ledger"), page.router())
         access = app.state.access
         access.notebook = find_notebook(listener.getsockname()[1])

@@ -24,7 +24,12 @@ from stopgrad.embedding.single import cheap_vector_of, vector_of
 from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying._own_tables import CLASSES
 from stopgrad.jobs.duplicates.duplicates import groups_of
+from stopgrad.jobs.labelling import offers
+from stopgrad.jobs.labelling.commands import classify_command, out_for, warnings
+from stopgrad.jobs.labelling.figures import assess
+from stopgrad.jobs.labelling.improving import can_refit, improvement_of, refitted
 from stopgrad.jobs.labelling.labelling import Labelling
+from stopgrad.jobs.labelling.offers import likely_members, next_images
 from stopgrad.jobs.searching import query_reading
 from stopgrad.label_page.background import PAUSE, Background
 from stopgrad.label_page.device_lock import DEVICE
@@ -100,8 +105,8 @@ class LabelPage:
         """Return the accuracy, the classes, and the command that classifies all images."""
         work = self.work
         with self._one_thread():
-            figures = work.assess()
-        out = work.out_for(self.background.out).name
+            figures = assess(work)
+        out = out_for(work, self.background.out).name
         return {
             **figures,
             "run": str(work.inputs.run),
@@ -111,12 +116,12 @@ class LabelPage:
             "complete": work.is_complete,
             "bands": work.record.images.part.channels,
             "tiled": bool(work.record.settings.tile),
-            "adapted": work.can_refit,
-            "improvement": work.improvement and work.improvement.says,
-            "warnings": work.warnings(),
-            "lost": len(work.record.lost()),
+            "adapted": can_refit(work),
+            "improvement": (steps := improvement_of(work)) and steps.says,
+            "warnings": warnings(work),
+            "lost": len(work.record.disputed()),
             "out": out,
-            "command": work.command(CLASSES.with_name(out)),
+            "command": classify_command(work, CLASSES.with_name(out)),
         }
 
     def progress(self) -> dict[str, Any]:
@@ -139,7 +144,7 @@ class LabelPage:
         """Return a few images to label. Random ones have no suggestion."""
         work = self.work
         with self._one_thread():
-            offers = work.offers(only_random)
+            offers = next_images(work, only_random)
         return [
             {"id": work.record.ids[row], "asked": asked, "suggestion": suggestion}
             for row, asked, suggestion in offers
@@ -149,14 +154,14 @@ class LabelPage:
         """Return images that seem to be of one class. Nothing is saved."""
         work = self.work
         with self._one_thread():
-            rows = work.of_class(wanted.name, [_row(work, name) for name in wanted.refused], GRID)
+            rows = likely_members(work, wanted.name, [_row(work, name) for name in wanted.refused], GRID)
         return [work.record.ids[row] for row in rows]
 
     def members(self, wanted: Reviewed) -> dict[str, Any]:
         """Return the next images of a class, the likeliest errors first. Nothing is saved."""
         work, shown = self.work, set(wanted.shown)
         with self._one_thread():
-            members = work.members(wanted.name, wanted.predicted)
+            members = offers.members(work, wanted.name, wanted.predicted)
         ids = work.record.ids
         rest = [member for member in members if ids[member.row] not in shown]
         rest.sort(key=lambda member: ids[member.row] != wanted.first)
@@ -189,9 +194,12 @@ class LabelPage:
     def lost(self, restore: bool) -> None:
         """Write confirmed labels that the file has lost into it again, or forget them."""
         if restore:
-            self.work.record.restore_lost()
+            entries = self.work.record.read().labels.entries()
+            self.work.record.save(
+                self.work.record.disputed(), {row: one.label for row, one in entries.items()}
+            )
         else:
-            self.work.record.forget_lost()
+            self.work.record.keep_edits(self.work.record.disputed())
 
     def image(
         self, id: str, side: Annotated[int, Query(ge=16, le=4096)] = 192, band: int = 0,
@@ -252,7 +260,7 @@ class LabelPage:
     def refit(self) -> None:
         """Solve the head again with the labels, in a new run, and use that from now on."""
         with self._slow, DEVICE.for_request():
-            self.background.work = self.work.refitted()
+            self.background.work = refitted(self.work)
 
     def _search(self, file: io.BytesIO) -> list[dict[str, Any]]:
         work = self.work

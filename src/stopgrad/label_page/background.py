@@ -23,6 +23,8 @@ from stopgrad.jobs.classifying.classify import classify
 from stopgrad.jobs.labelling._improvement import REFITTED
 from stopgrad.jobs.labelling._new_run import NewRun
 from stopgrad.jobs.labelling._pool import Task
+from stopgrad.jobs.labelling.commands import out_for
+from stopgrad.jobs.labelling.improving import finetuning, improvement_of, refitted
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.jobs.tables import check_result
 from stopgrad.label_page.device_lock import DEVICE
@@ -83,7 +85,7 @@ class Background:
 
     def improve(self) -> None:
         """Make a better run with the labels, and change to it. A table that is asked for waits for it."""
-        if self.work.improvement is None:
+        if improvement_of(self.work) is None:
             raise UsageError("Only a finished run can be improved, and only with its own folder of images.")
         self._two_classes()
         self.improved = None
@@ -212,12 +214,12 @@ class Background:
 
     def _improve_encoder(self) -> None:
         self._task, self._step = IMPROVING, None
-        steps, before, says = self.work.improvement, self.work.folder, list[str]()
+        steps, before, says = improvement_of(self.work), self.work.folder, list[str]()
         try:
             if steps and steps.finetunes:
                 says.append(self._finetune())
             if steps and steps.refits and self.work.folder == before:
-                self._change_to(self.work.refitted)
+                self._change_to(partial(refitted, self.work))
                 says.append(REFITTED)
             self.improved = " ".join([*says, f"Now using {self.work.folder}."])
             if self.work.folder != before:
@@ -229,7 +231,7 @@ class Background:
 
     def _finetune(self) -> str:
         """Train, and change to the network if it matches its teacher. Return the result in words."""
-        out, call = self.work.finetuning()
+        out, call = finetuning(self.work)
         try:
             is_better, says = self._in_process(IMPROVING, call, partial(self._embed, only_short=True))
         except Exception:
@@ -249,7 +251,7 @@ class Background:
                 return
             except (NotImplementedError, OSError):  # no locks here, or `check_result` will say what is wrong
                 pass
-            self._write_to(self.work.out_for(self.out))
+            self._write_to(out_for(self.work, self.out))
 
     def _write_to(self, out: Path) -> None:
         work, title, asked_for = self.work, f"Writing {out.name}", self._asked_for

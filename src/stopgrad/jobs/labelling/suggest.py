@@ -21,6 +21,7 @@ from stopgrad.jobs.inputs import Inputs, job
 from stopgrad.jobs.labelling._improvement import with_newest_run
 from stopgrad.jobs.labelling._new_run import new_run_for
 from stopgrad.jobs.labelling._pool import FIRST, drawable
+from stopgrad.jobs.labelling.commands import described
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.jobs.tables import check_table
 from stopgrad.labels.objects.arrays import LabelsLike
@@ -96,7 +97,7 @@ def suggest(
     drawn = choice.draw(known.labels, drawable(known, pool.unreadable), random + count - len(chosen))
     rows = {CHOSEN: chosen.tolist(), RANDOM: drawn.tolist()}
     record.ask({row: asked for asked, picked in rows.items() for row in picked})
-    about = work.described()
+    about = described(work)
     notes = [*about["notes"], *known.notes]
     if about["ready"] < about["images"]:
         notes.append(f"chosen among {about['ready']:,} of {about['images']:,} images; each round embeds more")

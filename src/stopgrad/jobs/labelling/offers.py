@@ -1,0 +1,64 @@
+"""Which images the page shows: the next ones to label, and those of one class. Rows are the folder's."""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import numpy as np
+
+from stopgrad.classifiers import choice
+from stopgrad.classifiers.labels import CONFIRMED, Ints
+from stopgrad.classifiers.sample import RandomSample
+from stopgrad.jobs.labelling import _preview as preview
+from stopgrad.jobs.labelling._pool import drawable
+from stopgrad.jobs.labelling.labelling import Labelling
+from stopgrad.stored.run import Run
+
+
+class Member(NamedTuple):
+    """An image of a class, its label if any, how a new one counts, and a class that seems likelier."""
+
+    row: int
+    label: str
+    asked: str
+    instead: str | None = None
+
+
+def next_images(work: Labelling, only_random: bool = False) -> list[choice.Offer]:
+    """Return a few images to label. Chosen ones come from the pool, random ones from the whole folder."""
+    known, pool = work.record.read(), work.pool
+    inside = known.take(pool.rows)
+    chosen = [] if only_random else choice.chosen_round(pool.space, inside.labels, inside.lots)
+    chosen = [offer._replace(row=int(pool.rows[offer.row])) for offer in chosen]
+    return choice.with_random(chosen, known.labels, drawable(known, pool.unreadable))
+
+
+def likely_members(work: Labelling, name: str, refused: Sequence[int], count: int) -> Ints:
+    """Return unlabelled images that seem to be of a class, but for the ``refused``; the surest first."""
+    pool = work.pool
+    inside, places = work.record.read().take(pool.rows), np.flatnonzero(np.isin(pool.rows, refused))
+    return pool.rows[choice.of_class(pool.space, inside.labels, inside.lots, name, places.tolist(), count)]
+
+
+def members(work: Labelling, name: str, predicted: bool) -> list[Member]:
+    """Return the images that are labelled or else ``predicted`` as a class, likely errors first."""
+    known, pool = work.record.read(), work.pool
+    labels, can_fit = known.labels, preview.can_fit(pool.rows, known)
+    if name not in labels.classes or (predicted and not can_fit):
+        return []
+    number = labels.classes.index(name)
+    if predicted:
+        classes, leads = preview.predictions(pool, known)
+        rows = np.flatnonzero(~labels.known & (classes == number))
+        return [Member(row, "", CONFIRMED) for row in rows[np.argsort(leads[rows])].tolist()]
+    rows = np.flatnonzero(labels.index == number)
+    members = [Member(row, name, str(labels.asked[row])) for row in rows.tolist()]
+    if not can_fit:
+        return members
+    matrix = Run(work.folder).label_matrix if known.learned.any() else None
+    doubt, instead = preview.doubts(pool, known, matrix)
+    # Hints would bring the labels that test the classifier closer to it, and so raise its accuracy.
+    is_test = RandomSample.of(labels, known.lots, known.later).labelled
+    doubt[is_test] = instead[is_test] = -1
+    names = (*labels.classes, None)
+    members.sort(key=lambda member: -doubt[member.row])
+    return [member._replace(instead=names[instead[member.row]]) for member in members]
