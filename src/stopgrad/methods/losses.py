@@ -258,12 +258,12 @@ def sigreg_loss(z: PerView, step: int, weight: float = 0.05, directions: int = 2
     return Method(pairing=(Pair(query="z1", key="z2", weight=1),), distance=distance).loss(z, z, z)
 
 
-def _nodes(name: str, letters: str, *given: Tensor | PerView | None) -> list[PerView]:
+def _nodes(name: str, letters: str, *given: Tensor | PerView | None) -> Sequence[PerView]:
     """Return the views of each of the ``letters``, from two tensors for each or from one list for each."""
     found = [x for x in given if x is not None]
     tensors = [x for x in found if isinstance(x, Tensor)]
     lists = [x for x in found if isinstance(x, list | tuple)]
-    nodes: list[PerView] = lists or [tensors[first : first + 2] for first in range(0, len(tensors), 2)]
+    nodes: Sequence[PerView] = lists or [tensors[first : first + 2] for first in range(0, len(tensors), 2)]
     counts = {len(views) for views in nodes}
     if len(found) > len(lists or tensors) or len(nodes) != len(letters) or len(counts) > 1 or min(counts) < 2:
         two = ", ".join(f"{letter}{view}" for letter in letters for view in (1, 2))

@@ -20,8 +20,7 @@ class SigReg(BatchLoss):
     """Brings the views together, and makes the vectors of a batch look Gaussian along random directions.
 
     The loss is (1 - weight) times the squared distance of a view from the mean of its image's views, divided
-    by D, plus weight times the Epps-Pulley statistic, as a mean over views and directions. It is >= 0. With V
-    views, the first term is (V - 1) / 2V times the squared distance of two views, not always a quarter.
+    by D, plus weight times the Epps-Pulley statistic, as a mean over views and directions. It is >= 0.
 
     Source: Balestriero and LeCun 2025 (LeJEPA), Algorithms 1 and 2, with global views only. Algorithm 1 has
     17 points from -5 to 5. We follow the authors' minimal example, which has them from 0 to 3.
@@ -71,6 +70,7 @@ class SigReg(BatchLoss):
 
     def formula(self) -> str:
         return (
-            f"d(q, k) = {1 - self.weight:g} ||q - k||^2 / 4D + {self.weight:g} (e(q) + e(k)) / 2, e the "
-            f"batch's Epps-Pulley statistic against N(0, 1), mean over {self.directions} random directions"
+            f"d(q, k) = {1 - self.weight:g} (V - 1) ||q - k||^2 / (2 V D) + {self.weight:g} (e(q) + e(k)) "
+            "/ 2, V the number of views, e the batch's Epps-Pulley statistic against N(0, 1), mean over "
+            f"{self.directions} random directions"
         )

@@ -63,7 +63,7 @@ class FinetuneSession(Session):
         return Curriculum(
             self.training_set, self.dataset.train, self.views, self.settings.batch_size,
             seed=self.settings.seed, rank=fabric.global_rank, world=fabric.world_size, device=fabric.device,
-            map_views=each,
+            map_views=each, count=self.settings.views_per_image,
         )  # fmt: skip
 
     def solve(self, learner: Learner) -> Learner:
