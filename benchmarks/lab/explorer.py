@@ -3,7 +3,7 @@
     python -m benchmarks.lab.explorer               # about three minutes
     python -m benchmarks.lab.explorer --write       # and benchmarks/results/explorer.md
 
-Needs `pip install -e '.[explorer,report,browser]'` and a Chromium on the PATH, or named in BROWSER_PATH.
+Needs `pip install -e '.[report,browser]'` and a Chromium on the PATH, or named in BROWSER_PATH.
 
 - `first paint`: from the start of `stopgrad explore`, a new process, until the first contentful paint;
 - `first picture`: until plotly has drawn the first one, with all that the theory imports;

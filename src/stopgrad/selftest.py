@@ -12,7 +12,9 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 import numpy as np
+import timm
 import torch
+from PIL import Image
 
 from stopgrad import jobs
 from stopgrad._utils.progress import display, note
@@ -22,7 +24,7 @@ from stopgrad.config.adapt import validate_adapt
 from stopgrad.config.machine import describe_device, resolve_device
 from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import RunSettings
-from stopgrad.errors import first_line, require
+from stopgrad.errors import first_line
 from stopgrad.runs.processes import make_fabric
 from stopgrad.stored.checkpoint import load_checkpoint
 from stopgrad.stored.run import RunFolder
@@ -55,10 +57,9 @@ def selftest(device: str = "auto") -> dict[str, Any]:
         by name, whether it ``passed``, what it ``says``, and its ``difference`` or its ``traceback``.
 
     Raises:
-        UsageError: if this machine has no such device, or timm or Pillow is missing.
+        UsageError: if this machine has no such device.
     """
     device = resolve_device(device)
-    require("timm", "vision")
     versions = {"stopgrad": VERSION, "python": platform.python_version(), "system": platform.platform()}
     for name in PACKAGES:
         with suppress(metadata.PackageNotFoundError):
@@ -102,12 +103,12 @@ class _Trial:
 
     def draw(self) -> None:
         """Write images of two classes: noisy stripes along either axis."""
-        pillow, random = require("PIL.Image", "vision"), np.random.default_rng(0)
+        random = np.random.default_rng(0)
         for i in range(IMAGES):
             stripes = np.sin(np.arange(SIDE)[:, None] * random.uniform(0.2, 1.5, 3))
             pixels = (128 + 90 * stripes + random.uniform(-30, 30, (SIDE, SIDE, 3))).astype(np.uint8)
             (folder := self.place / "images" / "ab"[i % 2]).mkdir(parents=True, exist_ok=True)
-            pillow.fromarray(pixels.swapaxes(0, i % 2)).save(folder / f"{i}.png")
+            Image.fromarray(pixels.swapaxes(0, i % 2)).save(folder / f"{i}.png")
 
     def steps(self) -> float:
         """Train DirectPred with SGD in float32, which does not magnify rounding errors, on both devices."""
@@ -166,7 +167,7 @@ class _Trial:
         sources: list[dict[str, Any]] = []
         for network in SOURCES:
             torch.default_generator.manual_seed(0)
-            model = require("timm", "vision").create_model(network)
+            model: Any = timm.create_model(network)
             torch.save(model.state_dict(), file := self.place / f"{network}.pt")
             normalisation = {key: model.pretrained_cfg[key] for key in ("mean", "std")}
             sources.append({"weights": str(file), "model": f"timm/{network}", "size": 32, **normalisation})

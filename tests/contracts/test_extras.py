@@ -15,7 +15,7 @@ from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 from PIL import Image
 
-from stopgrad.errors import install
+from stopgrad._utils.extras import install
 
 WITHOUT_EXTRAS = """
 import atexit, gc, io, json, sys

@@ -9,9 +9,10 @@ import pytest
 
 import stopgrad as sg
 from stopgrad import errors
+from stopgrad._utils.paths import check_name
 from stopgrad.data.files import storage
 from stopgrad.data.files.receipts import Receipt
-from stopgrad.errors import UsageError, check_name
+from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying.map_folder import MapFolder
 from stopgrad.jobs.tables import check_result, write_result
 

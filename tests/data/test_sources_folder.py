@@ -11,6 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from PIL import Image
 
+from stopgrad._utils.extras import install
 from stopgrad.data import assemble
 from stopgrad.data.batches import evaluation_batches
 from stopgrad.data.files.blobs import Texts
@@ -27,7 +28,7 @@ from stopgrad.data.sources import (
     load_folder_part,
     survey,
 )
-from stopgrad.errors import UsageError, install
+from stopgrad.errors import UsageError
 
 
 def settings(root: Path, **more) -> DataSettings:

@@ -27,7 +27,7 @@ from stopgrad.classifiers.labels import Entry
 from stopgrad.data.sources.objects import as_data
 from stopgrad.errors import UsageError
 from stopgrad.exports import Transform
-from stopgrad.jobs import all_images
+from stopgrad.jobs.images import all_images
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.label_page.background import Background

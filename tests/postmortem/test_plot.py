@@ -1,13 +1,11 @@
 import json
 import math
 import re
-import sys
 
 import numpy as np
 import pytest
 
 from stopgrad.diagnostics.diagnosis import Reading
-from stopgrad.errors import UsageError
 from stopgrad.postmortem import measured
 from stopgrad.postmortem.diagnose import diagnose
 from stopgrad.stored.run import Run
@@ -126,9 +124,3 @@ def test_a_page_that_cannot_be_written_is_one_line_before_any_work(
     assert (result.status, result.out) == (2, "")
     assert says in result.err
     assert result.err.count("\n") == 1
-
-
-def test_without_the_report_extra_the_line_names_it(tmp_path, monkeypatch):
-    monkeypatch.setitem(sys.modules, "plotly", None)
-    with pytest.raises(UsageError, match=r"pip install .*plotly"):
-        diagnose(tmp_path / "x.npy", plot=tmp_path / "x.html")

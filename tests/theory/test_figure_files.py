@@ -9,7 +9,8 @@ import threading
 import numpy as np
 import pytest
 
-from stopgrad.errors import MissingExtra, UsageError, install
+from stopgrad._utils.extras import install
+from stopgrad.errors import MissingExtra, UsageError
 from stopgrad.lab.figures import make_figure, write_figure
 from stopgrad.theory.fixed_points import roots
 
@@ -73,10 +74,9 @@ def test_what_is_missing_is_named(drawn, tmp_path, monkeypatch):
     monkeypatch.setattr("choreographer.browsers.chromium.get_old_chrome_download_path", lambda: None)
     with pytest.raises(UsageError, match=r"^out: \.png needs Chrome or Chromium, and none was found"):
         write_figure(drawn["tian2021-fig4"], tmp_path / "picture.png")
-    for module in ("kaleido", "plotly.graph_objects"):
-        monkeypatch.setitem(sys.modules, module, None)
-        with pytest.raises(MissingExtra, match=rf"is not installed: {install('report')}"):
-            write_figure(make_figure("tian2021-fig4", points=10), tmp_path / "picture.svg")
+    monkeypatch.setitem(sys.modules, "kaleido", None)
+    with pytest.raises(MissingExtra, match=rf"is not installed: {install('report')}"):
+        write_figure(make_figure("tian2021-fig4", points=10), tmp_path / "picture.svg")
     assert list(tmp_path.iterdir()) == []
 
 

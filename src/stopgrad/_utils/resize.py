@@ -8,12 +8,12 @@ from typing import Annotated, Any, Literal
 
 import numpy as np
 import torch
+from PIL import Image
 from pydantic import Field, field_validator
 from torch import Tensor
 from torch.nn.functional import interpolate
 
 from stopgrad._utils.frozen import Frozen
-from stopgrad.errors import require
 
 Fit = Literal["crop", "pad", "squeeze"]
 Percent = Annotated[int, Field(ge=0, lt=100)]
@@ -171,8 +171,8 @@ def _by_pillow(images: Tensor, height: int, width: int, how: Resize) -> Tensor:
         return _by_pillow(images.flatten(0, 1)[:, None], height, width, how).unflatten(0, (len(images), -1))[
             :, :, 0
         ]
-    pillow = require("PIL.Image", "vision")
-    kind = pillow.Resampling[how.interpolation.upper()]
+    kind = Image.Resampling[how.interpolation.upper()]
     pixels = images.cpu().permute(0, 2, 3, 1).squeeze(3).numpy()
-    resized = np.stack([np.atleast_3d(pillow.fromarray(one).resize((width, height), kind)) for one in pixels])
+    pictures = (Image.fromarray(one).resize((width, height), kind) for one in pixels)
+    resized = np.stack([np.atleast_3d(np.asarray(one)) for one in pictures])
     return torch.from_numpy(resized).permute(0, 3, 1, 2).to(images.device)

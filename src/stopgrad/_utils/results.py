@@ -8,7 +8,7 @@ import numpy as np
 import yaml
 from numpy.typing import NDArray
 
-from stopgrad.errors import require
+from stopgrad._utils.extras import require
 
 if TYPE_CHECKING:
     from pandas import DataFrame

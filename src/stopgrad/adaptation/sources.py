@@ -7,6 +7,7 @@ from pathlib import Path
 import torch
 from torch import Tensor, nn
 
+from stopgrad._utils.paths import local_input
 from stopgrad._utils.progress import warn
 from stopgrad.adaptation import rule
 from stopgrad.adaptation.framing import LOOKED_AT, MIDDLE, Framing
@@ -15,7 +16,7 @@ from stopgrad.config.auto import LARGE
 from stopgrad.data.arrangement import agreement, alignment
 from stopgrad.data.sample import ViewSample
 from stopgrad.data.sources import Part, for_channels
-from stopgrad.errors import UsageError, local_input
+from stopgrad.errors import UsageError
 from stopgrad.evaluation.passes import Passes, drawn, read
 from stopgrad.evaluation.published import USUAL_SIZE, Published
 from stopgrad.networks._unset import unset_encoder

@@ -4,10 +4,9 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
-from stopgrad._utils.progress import note, warn
+from stopgrad._utils.progress import note
 from stopgrad.cli.output import console, show, table
 from stopgrad.data.describe import describe
-from stopgrad.errors import MissingExtra
 from stopgrad.lab.figures import write_figure
 from stopgrad.lab.ledger.comparison import Comparison, Line, try_rate
 from stopgrad.lab.ledger.runner import Finished, Job
@@ -63,9 +62,5 @@ def _write_picture(lines: list[Line], store: TrialStore) -> Path | None:
     if not any(line.records for line in lines):
         return None
     path = store.folder / RUNS / "table.html"
-    try:
-        write_figure(shown.picture(lines).figure(), path)
-    except MissingExtra as error:
-        warn(f"no picture: {error}")
-        return None
+    write_figure(shown.picture(lines).figure(), path)
     return path

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Sequence
 
-from stopgrad.errors import local_input, local_output, refuse_credentials
+from stopgrad._utils.paths import local_input, local_output, refuse_credentials
 
 _FOR_IMAGES = ("--data", "--data-dir", "--labels", "--set")
 _UPLOADING = ("embed", "classify")

@@ -8,6 +8,7 @@ from typing import Any, get_args
 import torch
 from torch import nn
 
+from stopgrad._utils.paths import names_checked
 from stopgrad.config.auto import CONTINUE, SOLVABLE
 from stopgrad.config.facts import Facts, Weights
 from stopgrad.config.flags import Device
@@ -17,7 +18,6 @@ from stopgrad.config.runs import of_run
 from stopgrad.data.arrangement import SIDE, Arrangement
 from stopgrad.data.batches import evaluation_batches
 from stopgrad.data.sources import DataSettings, Survey, load_dataset, survey
-from stopgrad.errors import names_checked
 from stopgrad.networks._unset import unset_encoder
 from stopgrad.networks.descriptions import input_of, network_of, unreadable
 from stopgrad.networks.encoders import RESNETS, EncoderSettings, with_stem

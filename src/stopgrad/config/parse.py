@@ -6,8 +6,9 @@ from pathlib import Path
 from typing import Any
 
 from stopgrad._utils.frozen import named
+from stopgrad._utils.paths import local_input
 from stopgrad._utils.yaml_files import MOST_DEPTH, parse_yaml, read_mapping
-from stopgrad.errors import UsageError, local_input
+from stopgrad.errors import UsageError
 from stopgrad.migrations.settings import migrate_settings
 
 NAMED = {"target", "predictor", "gradient", "distance"}

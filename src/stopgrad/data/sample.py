@@ -6,10 +6,10 @@ Shapes: N images, C channels, S side.
 import logging
 from dataclasses import dataclass
 from functools import partial
-from importlib.util import find_spec
 from pathlib import Path
 
 import torch
+from PIL import Image
 from torch import Tensor
 from torch.nn.functional import interpolate, pad
 
@@ -19,7 +19,6 @@ from stopgrad.data.decoding.decode import shrink_to
 from stopgrad.data.parts import fixed_permutation
 from stopgrad.data.sources import Dataset
 from stopgrad.data.views import Views, evaluation_view
-from stopgrad.errors import require
 
 log = logging.getLogger(__name__)
 
@@ -69,10 +68,9 @@ class ViewSample:
         return torch.cat(strips).mul(255).round().to(torch.uint8)
 
     def show(self, path: Path) -> None:
-        """Write the sheet as a PNG file, if Pillow is installed, and warn of blank images."""
-        if find_spec("PIL") is not None:
-            with whole_file(path) as temporary:
-                require("PIL.Image", "vision").fromarray(self.sheet().numpy()).save(temporary)
+        """Write the sheet as a PNG file, and warn of blank images."""
+        with whole_file(path) as temporary:
+            Image.fromarray(self.sheet().numpy()).save(temporary)
         if share := self.facts.get("blank"):
             log.warning(
                 "%.0f %% of %d sampled images are blank as they are read; look at %s, and check data.range, "

@@ -9,10 +9,10 @@ from typing import Annotated, Any, Literal, Self
 from pydantic import ConfigDict, Field, field_validator
 from pydantic.json_schema import SkipJsonSchema
 
+from stopgrad._utils.paths import refuse_credentials
 from stopgrad._utils.resize import Fit
 from stopgrad.data._versions import OPTIONS, DataRules
 from stopgrad.data.decoding.reading import Reading
-from stopgrad.errors import refuse_credentials
 
 RULES = 5
 TABLE_RULES = 3

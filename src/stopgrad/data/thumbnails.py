@@ -6,13 +6,13 @@ from typing import Any
 
 import numpy as np
 import torch
+from PIL import Image, ImageOps
 from torch import Tensor
 
 from stopgrad.data.decoding.decode import UnreadableImage, shrink_to
 from stopgrad.data.sample import in_colour
 from stopgrad.data.sources import Part
 from stopgrad.data.workers.parallel import in_parallel
-from stopgrad.errors import require
 
 SMALL = 96
 
@@ -30,7 +30,7 @@ def as_picture(pixels: Tensor) -> Any:
     """Return an image (C, H, W) as a grey or colour image of Pillow."""
     shown = pixels if len(pixels) <= 3 else pixels.float()
     shown = in_colour(shown[None])[0].to(torch.uint8).permute(1, 2, 0).squeeze(2)
-    return require("PIL.Image", "vision").fromarray(np.ascontiguousarray(shown.numpy()))
+    return Image.fromarray(np.ascontiguousarray(shown.numpy()))
 
 
 def thumbnail(pixels: Tensor, side: int, format: str = "PNG", stretch: bool = False) -> bytes:
@@ -38,7 +38,7 @@ def thumbnail(pixels: Tensor, side: int, format: str = "PNG", stretch: bool = Fa
     image = as_picture(pixels)
     image.thumbnail((side, side))
     if stretch:
-        image = require("PIL.ImageOps", "vision").autocontrast(image, cutoff=0.1)
+        image = ImageOps.autocontrast(image, cutoff=0.1)
     image.save(stream := io.BytesIO(), format, compress_level=1, quality=85)
     return stream.getvalue()
 

@@ -15,9 +15,9 @@ import numpy as np
 from numpy.lib import format as npy
 from numpy.typing import NDArray
 
+from stopgrad._utils.extras import require
 from stopgrad._utils.files import whole_file
 from stopgrad.data.tiles.store import map_columns_last
-from stopgrad.errors import require
 from stopgrad.stored.formats import TAG, VECTORS, stamp_npz
 
 Floats = NDArray[np.float32]

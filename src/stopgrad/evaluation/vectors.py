@@ -6,8 +6,9 @@ Shapes: N vectors, D features, K classes.
 import torch
 from torch import Tensor
 
+from stopgrad._utils.extras import require
 from stopgrad.data.files.storage import Place
-from stopgrad.errors import UsageError, require
+from stopgrad.errors import UsageError
 
 SUFFIXES = (".npz", ".parquet")
 CHECKED_AT_ONCE = 16_384

@@ -17,9 +17,10 @@ from time import sleep
 from typing import TYPE_CHECKING, Any
 
 from stopgrad._utils.files import to_json, write_text
+from stopgrad._utils.paths import names_checked
 from stopgrad._utils.progress import display, note, phase
 from stopgrad._utils.shell import WINDOWS
-from stopgrad.errors import UsageError, names_checked, require
+from stopgrad.errors import UsageError
 from stopgrad.server.notebooks import NO_PROXY, Jupyter, current_cell, find_notebook, is_in_notebook
 from stopgrad.server.notebooks import display as display_html
 
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
     from torch import nn
 
     from stopgrad.adaptation.request import Names
-    from stopgrad.jobs import Data
+    from stopgrad.jobs.inputs import Data
     from stopgrad.label_page.api import LabelPage
     from stopgrad.labels.objects.arrays import LabelsLike
     from stopgrad.server.access import Access
@@ -44,7 +45,6 @@ def serve(runs: Sequence[Path], store: Path, port: int, *, open_browser: bool) -
 
     Raises:
         UsageError: if the port is taken.
-        MissingExtra: if FastAPI, uvicorn or plotly is not installed.
     """
     with _listening(port) as listener:
         from stopgrad.explorer.app import create_app
@@ -227,10 +227,7 @@ def _link_in_file(app: Any, address: str) -> Iterator[Path]:
 
 @contextmanager
 def _listening(port: int) -> Iterator[socket.socket]:
-    """Check the libraries and take the port, before any long work."""
-    require("uvicorn", "explorer")
-    require("fastapi", "explorer")
-    require("plotly", "report")
+    """Take the port, before any long work."""
     with socket.socket() as listener:
         if not WINDOWS:  # there it would allow a port that another server is using
             listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -257,7 +254,8 @@ def _run(app: Any, listener: socket.socket, open_browser: bool) -> None:
 
 
 def _server(app: Any, listener: socket.socket, open_browser: bool) -> Any:
-    uvicorn = require("uvicorn", "explorer")
+    import uvicorn
+
     if open_browser:
         threading.Timer(0.3, webbrowser.open, [_address(listener)]).start()
     # with proxy_headers, a client could name any connection as its own

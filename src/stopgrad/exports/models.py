@@ -13,8 +13,9 @@ from torch import Tensor, nn
 from torch.nn.functional import interpolate
 
 from stopgrad._utils.devices import is_out_of_memory
+from stopgrad._utils.extras import require
 from stopgrad._utils.resize import Resize, padded
-from stopgrad.errors import UsageError, first_line, require
+from stopgrad.errors import UsageError, first_line
 from stopgrad.exports.description import FORMATS, Format
 from stopgrad.exports.encoder import PretrainedEncoder
 from stopgrad.exports.raw_input import RawInput

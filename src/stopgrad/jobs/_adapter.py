@@ -19,6 +19,7 @@ from stopgrad import jobs
 from stopgrad._utils.caller import state_kept
 from stopgrad._utils.files import to_json, whole_folder, write_text
 from stopgrad._utils.order import warn_of_order
+from stopgrad._utils.paths import local_output, names_checked
 from stopgrad._utils.progress import display
 from stopgrad.adaptation.request import Names
 from stopgrad.config.adapt import AdaptSettings
@@ -30,8 +31,9 @@ from stopgrad.embedding import pipeline as embedding
 from stopgrad.embedding._result import Embedding
 from stopgrad.embedding.cache import VectorCache
 from stopgrad.embedding.vector_store import VectorStore
-from stopgrad.errors import UsageError, local_output, names_checked, unknown
+from stopgrad.errors import UsageError, unknown
 from stopgrad.evaluation.vector_files import Floats
+from stopgrad.jobs.images import all_images
 from stopgrad.jobs.inputs import Temporary
 from stopgrad.runs._packed import PackedRun
 from stopgrad.runs.loading import LoadedRun, load_run
@@ -248,7 +250,7 @@ class Adapter(TransformerMixin, BaseEstimator):
         check_is_fitted(self)
         with self._opened(images, labels="none") as data:
             loaded = replace(self._loaded(), folder=self._run.in_memory())
-            settings, found = jobs.all_images(loaded, data)
+            settings, found = all_images(loaded, data)
             if strict:
                 _refuse_skipped(found.skipped)  # most are known before the work
                 if folder_of(settings) and not settings.tile:

@@ -6,6 +6,7 @@ from typing import Any
 
 from torch import nn
 
+from stopgrad._utils.paths import local_output
 from stopgrad._utils.progress import display, phase
 from stopgrad.adaptation import pipeline as adaptation
 from stopgrad.adaptation.request import Names, settings_for, sources_of
@@ -14,7 +15,7 @@ from stopgrad.data.sources import (
     listed_once,
 )
 from stopgrad.data.tiles.scan import deadline_of
-from stopgrad.errors import UsageError, local_output
+from stopgrad.errors import UsageError
 from stopgrad.jobs import new_runs
 from stopgrad.jobs.inputs import Data, Temporary, changes_of, job, with_labels
 from stopgrad.networks._given import MODULE

@@ -6,6 +6,7 @@ from typing import Any
 
 from torch import nn
 
+from stopgrad._utils.paths import check_name
 from stopgrad._utils.progress import display
 from stopgrad.config.auto import Precision
 from stopgrad.data.files.storage import Place, place_of
@@ -15,7 +16,7 @@ from stopgrad.embedding import pipeline as embedding
 from stopgrad.embedding._result import Embedding
 from stopgrad.embedding.cache import Options
 from stopgrad.embedding.images import ImageSet, PartName
-from stopgrad.errors import UsageError, check_name
+from stopgrad.errors import UsageError
 from stopgrad.evaluation.vectors import check_suffix
 from stopgrad.jobs.inputs import Data, Inputs, job, with_labels
 from stopgrad.runs.loading import Layer

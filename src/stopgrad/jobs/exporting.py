@@ -5,13 +5,14 @@ from pathlib import Path
 from torch import nn
 
 from stopgrad._utils.files import link_if_equal
+from stopgrad._utils.paths import local_output
 from stopgrad._utils.progress import display
 from stopgrad._utils.results import Result
 from stopgrad.data.decoding.failures import FileForbidden
 from stopgrad.data.files.storage import Place, is_folder
 from stopgrad.data.finding.data_names import data_name, folder_of
 from stopgrad.data.sources import DataSettings, load_all
-from stopgrad.errors import ReadFailure, UsageError, local_output
+from stopgrad.errors import ReadFailure, UsageError
 from stopgrad.exports import Format, export_encoder, sample_files
 from stopgrad.jobs.inputs import Inputs, job
 from stopgrad.networks.adapted import ADAPTED

@@ -10,6 +10,7 @@ from typing import Any, TypeAlias
 from torch import nn
 
 from stopgrad._utils.caller import state_kept
+from stopgrad._utils.paths import names_checked
 from stopgrad._utils.progress import display
 from stopgrad.config import flags
 from stopgrad.config.auto import Precision
@@ -17,7 +18,6 @@ from stopgrad.config.parse import merge
 from stopgrad.data.finding.data_names import data_name
 from stopgrad.data.sources import DataSettings
 from stopgrad.data.sources.objects import ImagesLike, as_data, is_settings, labels_in_order
-from stopgrad.errors import names_checked
 from stopgrad.labels.objects.arrays import LabelsLike
 from stopgrad.networks._given import template_of
 from stopgrad.runs.fabric import Fabric

@@ -4,7 +4,8 @@ from pathlib import Path
 
 from torch import nn
 
-from stopgrad.errors import UsageError, local_input
+from stopgrad._utils.paths import local_input
+from stopgrad.errors import UsageError
 from stopgrad.exports import PretrainedEncoder, Transform, read_encoder
 from stopgrad.jobs.inputs import job
 from stopgrad.networks._given import refuse_unused, template_of

@@ -1,16 +1,13 @@
 """What the jobs that make a run share: its folder, whether it is resumed, and its report."""
 
-import logging
 import re
 from collections.abc import Iterator
 from pathlib import Path
 
 from stopgrad._utils.shell import WINDOWS
-from stopgrad.errors import MissingExtra, UsageError
+from stopgrad.errors import UsageError
 from stopgrad.runs.processes import restartable
 from stopgrad.stored.run import Run, RunFolder
-
-log = logging.getLogger(__name__)
 
 
 def resumes(asked: bool, out: str | Path | None) -> bool:
@@ -43,13 +40,8 @@ def each_run_name(data: str, method: str, seed: int) -> Iterator[Path]:
 
 
 def write_report(folder: RunFolder) -> None:
-    """Write the ``report.html`` of a finished run, or warn that a package for it is missing."""
+    """Write the ``report.html`` of a finished run."""
+    from stopgrad import report
     from stopgrad.postmortem.eigenvalues import eigenvalues
 
-    course = eigenvalues(Run(folder.path))
-    try:
-        from stopgrad import report
-
-        report.write_report(folder.path, course)
-    except MissingExtra as missing:
-        log.warning("no report.html: %s", missing)
+    report.write_report(folder.path, eigenvalues(Run(folder.path)))

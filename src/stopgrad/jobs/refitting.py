@@ -3,12 +3,12 @@
 from pathlib import Path
 from typing import Any
 
+from stopgrad._utils.paths import local_output
 from stopgrad._utils.progress import display, phase
 from stopgrad.adaptation import refit as refitting
 from stopgrad.data.sources import (
     listed_once,
 )
-from stopgrad.errors import local_output
 from stopgrad.jobs import new_runs
 from stopgrad.jobs.inputs import Data, Inputs, job
 from stopgrad.labels.objects.arrays import LabelsLike

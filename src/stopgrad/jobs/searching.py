@@ -9,6 +9,7 @@ from typing import IO, TYPE_CHECKING, Any, TypeAlias
 from numpy.typing import NDArray
 from torch import Tensor, nn
 
+from stopgrad._utils.paths import local_input
 from stopgrad._utils.progress import display
 from stopgrad._utils.results import TableResult
 from stopgrad.classifiers.neighbours import Index
@@ -18,7 +19,7 @@ from stopgrad.data.pictures import pixels_of
 from stopgrad.data.thumbnails import SMALL, small_jpegs, thumbnail
 from stopgrad.data.tiles.grid import parsed
 from stopgrad.embedding.single import vector_of
-from stopgrad.errors import UsageError, local_input
+from stopgrad.errors import UsageError
 from stopgrad.jobs.channels import bands_like
 from stopgrad.jobs.images import EmbeddedImages, ImageSource
 from stopgrad.jobs.inference import inference_for

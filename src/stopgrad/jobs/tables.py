@@ -4,9 +4,11 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from stopgrad._utils.extras import require
+from stopgrad._utils.paths import local_output
 from stopgrad.data.files.receipts import NOT_OURS, Receipt
 from stopgrad.data.files.storage import Place, check_writable
-from stopgrad.errors import ReadFailure, UsageError, local_output, require
+from stopgrad.errors import ReadFailure, UsageError
 from stopgrad.labels.tables.sheet import as_text, csv_text
 
 

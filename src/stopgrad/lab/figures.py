@@ -18,8 +18,9 @@ from pathlib import Path
 from threading import Thread
 from typing import Any
 
+from stopgrad._utils.extras import require
 from stopgrad._utils.files import whole_file
-from stopgrad.errors import UsageError, nearest, require, unknown
+from stopgrad.errors import UsageError, nearest, unknown
 from stopgrad.lab.papers import EXPERIMENTS
 from stopgrad.report.page import frame, panel
 from stopgrad.theory.domain import DOMAINS, POSITIVE, number, several, span, whole
@@ -98,12 +99,10 @@ def make_figure(name: str, **parameters: Any) -> sketch.Figure:
 
     Raises:
         UsageError: for an unknown name or parameter, or a value outside its domain.
-        MissingExtra: if plotly is not installed.
 
     Examples:
         >>> figure = make_figure("tian2021-fig3", sigma2=0.1)  # doctest: +SKIP
     """
-    require("plotly.graph_objects", "report")  # before anything is computed
     return make_sketch(name, **parameters).figure()
 
 
@@ -138,7 +137,7 @@ def write_figure(figure: sketch.Figure, path: Path) -> None:
 
     Raises:
         UsageError: for another suffix, or if there is no working browser.
-        MissingExtra: if plotly, or for images kaleido, is not installed.
+        MissingExtra: for images, if kaleido is not installed.
 
     Examples:
         >>> write_figure(make_figure("tian2021-fig3"), Path("figure.html"))  # doctest: +SKIP

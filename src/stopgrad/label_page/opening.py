@@ -6,9 +6,9 @@ from typing import Any
 
 from torch import nn
 
+from stopgrad._utils.paths import is_url
 from stopgrad._utils.progress import display
 from stopgrad.data.settings import NONE
-from stopgrad.errors import is_url
 from stopgrad.jobs import earlier
 from stopgrad.jobs.inputs import Data, Inputs, data_changes, job
 from stopgrad.jobs.labelling._improvement import with_newest_run

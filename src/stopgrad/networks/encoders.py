@@ -15,7 +15,7 @@ from torch.nn.modules.batchnorm import _BatchNorm
 from stopgrad._utils.devices import reraise_machine_failure
 from stopgrad._utils.frozen import Frozen
 from stopgrad._utils.resize import PLAIN, Resize
-from stopgrad.errors import UsageError, first_line, require, unknown
+from stopgrad.errors import UsageError, first_line, unknown
 from stopgrad.networks import stages
 from stopgrad.networks._given import MODULE, required
 from stopgrad.networks.adapted import ADAPTED, Adapted, Source, SourceName, parse_name
@@ -161,7 +161,6 @@ def build_encoder(
     Raises:
         UsageError: unknown name; a stem for a network that is not a ResNet; a network that cannot take
             images of this size.
-        MissingExtra: if timm is needed and not installed.
     """
     if settings.last_layer == "solved" and not (settings.name in SMALL or stages.has_linear(settings.name)):
         raise UsageError(
@@ -251,8 +250,9 @@ def _source(name: SourceName, channels: int) -> Source:
 
 def timm_model(encoder: str, channels: int, image_size: int) -> nn.Module:
     """Build a network of timm with random weights; `UsageError` if it cannot be built for such images."""
+    import timm
+
     name, arguments = timm_call(encoder, channels, image_size)
-    timm = require("timm", "vision")
     try:
         model: nn.Module = timm.create_model(name, **with_classes(arguments))
     except (

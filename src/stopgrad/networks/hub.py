@@ -6,7 +6,10 @@ from functools import cache, partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from stopgrad.errors import UsageError, first_line, local_input, require
+import huggingface_hub
+
+from stopgrad._utils.paths import local_input
+from stopgrad.errors import UsageError, first_line
 from stopgrad.networks.weight_files import DESCRIPTIONS, FILES, INDEXES, shards_of
 
 HUB = "hf:"
@@ -48,11 +51,11 @@ class _Model(NamedTuple):
         return cls(name, revision or None)
 
     def fetch(self, file: str, **options: Any) -> Path:
-        return Path(_hub().hf_hub_download(self.name, file, revision=self.revision, **options))
+        return Path(huggingface_hub.hf_hub_download(self.name, file, revision=self.revision, **options))
 
     def size(self, file: str) -> int:
-        url = _hub().hf_hub_url(self.name, file, revision=self.revision)
-        return int(_hub().get_hf_file_metadata(url).size or 0)
+        url = huggingface_hub.hf_hub_url(self.name, file, revision=self.revision)
+        return int(huggingface_hub.get_hf_file_metadata(url).size or 0)
 
 
 def locate(source: str) -> Path:
@@ -85,14 +88,14 @@ def about(source: str, licence: str | None = None) -> Download:
     if licence is None:
         with suppress(Exception):  # a model needs no card
             card = model.fetch("README.md", local_files_only=bool(here))
-            licence = str(_hub().metadata_load(card)["license"])
+            licence = str((huggingface_hub.metadata_load(card) or {})["license"])
     return Download(folder, licence, size, bool(here))
 
 
 def cached_file(source: str, file: str) -> str | None:
     """Return the path of a model's file if the hub's cache has it."""
     model = _Model.of(source)
-    found = _hub().try_to_load_from_cache(model.name, file, revision=model.revision)
+    found = huggingface_hub.try_to_load_from_cache(model.name, file, revision=model.revision)
     return found if isinstance(found, str) else None
 
 
@@ -108,7 +111,9 @@ def downloading(source: str, model: str) -> Iterator[None]:
 
 
 def _explained(error: Exception, model: str) -> tuple[str, str]:
-    errors, page = _errors(), f"https://huggingface.co/{model}"
+    from huggingface_hub import errors
+
+    page = f"https://huggingface.co/{model}"
     if isinstance(error, errors.LocalEntryNotFoundError) and isinstance(error.__cause__, Exception):
         error = error.__cause__
     if isinstance(error, errors.GatedRepoError):
@@ -163,7 +168,8 @@ def _described(source: str) -> tuple[Path, list[str]]:
 
 
 def _exists(ask: Callable[[str], object], file: str) -> bool:
-    errors = _errors()
+    from huggingface_hub import errors
+
     try:
         ask(file)
     except (errors.HfHubHTTPError, errors.EntryNotFoundError) as error:
@@ -179,7 +185,7 @@ def _exists(ask: Callable[[str], object], file: str) -> bool:
 def _cached(source: str) -> list[Path]:
     """Return the weight files of a model if the hub's cache has all that `locate` would download."""
     model = _Model.of(source)
-    find = partial(_hub().try_to_load_from_cache, model.name, revision=model.revision)
+    find = partial(huggingface_hub.try_to_load_from_cache, model.name, revision=model.revision)
     try:  # each is a path, a mark that the model has no such file, or None if that is not known
         config, processor, *weights = map(find, (*DESCRIPTIONS, *_WEIGHTS))
     except ValueError:  # not a valid name
@@ -189,11 +195,3 @@ def _cached(source: str) -> list[Path]:
         return []
     files = next((shards_of(Path(file)) for file in weights if isinstance(file, str)), [])
     return files if all(file.is_file() for file in files) else []
-
-
-def _hub() -> Any:
-    return require("huggingface_hub", "vision")
-
-
-def _errors() -> Any:
-    return require("huggingface_hub.errors", "vision")

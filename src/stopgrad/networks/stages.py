@@ -12,7 +12,7 @@ from typing import Any
 import torch
 from torch import nn
 
-from stopgrad.errors import UsageError, require
+from stopgrad.errors import UsageError
 from stopgrad.networks.timm_names import STAGES, TIMM_PREFIX, arguments_of, split_name, with_arguments
 
 LAYERS = tuple(f"layer{number}" for number in range(1, STAGES + 1))
@@ -129,7 +129,9 @@ def for_timm(name: str) -> dict[str, Any]:
 @cache
 def _blocks(name: str) -> tuple[int, ...]:
     """Return the number of blocks in each stage of the whole network; empty if it is no ResNet."""
-    timm, (model, arguments) = require("timm", "vision"), split_name(name)
+    import timm
+
+    model, arguments = split_name(name)
     if not timm.models.is_model_in_modules(model, ["resnet"]):
         return ()
     if "layers" in arguments:
@@ -140,8 +142,10 @@ def _blocks(name: str) -> tuple[int, ...]:
 @cache
 def _skeleton(name: str) -> Any:
     """Return the whole network, without memory for its weights."""
+    import timm
+
     with torch.device("meta"):
-        return require("timm", "vision").create_model(split_name(name)[0].partition(".")[0])
+        return timm.create_model(split_name(name)[0].partition(".")[0])
 
 
 def _no_resnet(name: str) -> UsageError:

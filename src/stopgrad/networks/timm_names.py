@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from difflib import get_close_matches
 from typing import Any
 
-from stopgrad.errors import UsageError, nearest, require
+from stopgrad.errors import UsageError, nearest
 
 TIMM_PREFIX = "timm/"
 STAGES = 4
@@ -87,7 +87,9 @@ def with_classes(arguments: Mapping[str, Any]) -> dict[str, Any]:
         return dict(arguments)
     if name not in MLP_LAYERS:
         raise ValueError(f"mlp_layer must be one of {', '.join(MLP_LAYERS)}")
-    return {**arguments, "mlp_layer": getattr(require("timm.layers", "vision"), name)}
+    from timm import layers
+
+    return {**arguments, "mlp_layer": getattr(layers, name)}
 
 
 def with_arguments(name: str, stored: Mapping[str, Any]) -> str:
@@ -118,7 +120,9 @@ def published_config(name: str) -> dict[str, Any]:
     Raises:
         UsageError: if timm has no such network, or no weights with this tag.
     """
-    timm, (model, _) = require("timm", "vision"), split_name(name)
+    import timm
+
+    model, _ = split_name(name)
     if not timm.is_model(model):
         models = timm.list_models()
         near = get_close_matches(model, models, n=3)

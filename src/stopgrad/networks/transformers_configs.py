@@ -6,7 +6,6 @@ Defaults are those of transformers, whose files may leave them out.
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from stopgrad.errors import require
 from stopgrad.networks.timm_names import TIMM_PREFIX, with_arguments
 
 Config = Mapping[str, Any]
@@ -45,13 +44,15 @@ def vision_part(config: Config) -> Config:
 
 def _sized(pattern: str, config: Config, patch: int, **arguments: Any) -> Call:
     """Return a vision transformer. ``pattern`` takes size and patch; ``patch`` is the usual one."""
+    import timm
+
     width, depth = config.get("hidden_size", 768), config.get("num_hidden_layers", 12)
     heads, own_patch = config.get("num_attention_heads", 12), config.get("patch_size", patch)
     hidden = config.get("intermediate_size") or int(config.get("mlp_ratio", 4) * width)
     if hidden != 4 * width:
         arguments["mlp_ratio"] = round((hidden + 0.5) / width, 5)  # timm rounds the product down
     name = pattern.format(VIT_SIZES.get((width, depth, heads)), own_patch)
-    if require("timm", "vision").is_model(name):
+    if timm.is_model(name):
         return name, arguments
     shape = {"embed_dim": width, "depth": depth, "num_heads": heads, "patch_size": own_patch}
     return pattern.format("base", patch), shape | arguments

@@ -19,7 +19,7 @@ from torch import Tensor, nn
 
 from stopgrad._utils.devices import reraise_machine_failure
 from stopgrad._utils.shell import quote
-from stopgrad.errors import UsageError, require
+from stopgrad.errors import UsageError
 from stopgrad.networks import stages
 from stopgrad.networks.encoders import (
     RESNETS,
@@ -107,8 +107,10 @@ def timm_weights(encoder: Encoder) -> dict[str, Tensor]:
         del arguments["in_chans"]
     if file := _cached_by_timm(published):  # timm would ask the hub first
         arguments["pretrained_cfg_overlay"] = {"file": file, "custom_load": False}
+    import timm
+
     with downloading(f"timm's weights of {name}", published.get("hf_hub_id") or name):
-        network = require("timm", "vision").create_model(called, **{**arguments, "pretrained": True})
+        network = timm.create_model(called, **{**arguments, "pretrained": True})
     return dict(network.state_dict())
 
 
@@ -329,9 +331,9 @@ def fill_checked(
         if choose_bands and (bands := arguments_of(model).get("bands")):
             fitted[first] = _of_bands(source, fitted[first], bands, channels)
         elif trained != channels:
-            fitted[first] = require("timm.models", "vision").adapt_input_conv(
-                channels, fitted[first], trained
-            )
+            from timm.models import adapt_input_conv
+
+            fitted[first] = adapt_input_conv(channels, fitted[first], trained)
             if trained not in (1, 3) and channels == encoder.channels:
                 doubts.append(_bands_unknown(source, model, trained, channels))
     if any(fitted[key].shape != own[key].shape for key in own) and not _lacking(own, weights, match):

@@ -62,7 +62,6 @@ def load_foreign(path: Path, model: str, image_size: int | None = None) -> Forei
     Raises:
         UsageError: if the file is not a checkpoint or would run code, if the model is unknown, or if the
             weights do not match the model exactly.
-        MissingExtra: if timm is not installed.
     """
     stored = read_weights(path)
     settings = _settings(network_of(str(path), model))

@@ -13,6 +13,8 @@ from typing import TYPE_CHECKING, Any
 from torch import Tensor, nn
 
 from stopgrad._utils.caller import state_kept
+from stopgrad._utils.extras import require
+from stopgrad._utils.paths import local_input
 from stopgrad._utils.progress import display, phase
 from stopgrad._utils.resize import Fit
 from stopgrad._utils.results import Result
@@ -34,7 +36,7 @@ from stopgrad.data.splits.splits_file import Kept
 from stopgrad.data.views import preset
 from stopgrad.diagnostics.diagnosis import COMPARABLE
 from stopgrad.diagnostics.unlabelled import RELIABILITY, quality_by_image
-from stopgrad.errors import UsageError, local_input, require
+from stopgrad.errors import UsageError
 from stopgrad.evaluation.intervals import interval_of_mean
 from stopgrad.evaluation.measures import materialise, view_quality
 from stopgrad.networks._given import MODULE, template_of, unused_model

@@ -6,7 +6,8 @@ torch is imported only when vectors have to be measured. Runs are diagnosed with
 import math
 from pathlib import Path
 
-from stopgrad.errors import UsageError, local_input, local_output
+from stopgrad._utils.paths import local_input, local_output
+from stopgrad.errors import UsageError
 from stopgrad.postmortem.diagnosed import Diagnosed, DiagnosisResult, Document
 from stopgrad.report.answer import method_name
 from stopgrad.report.diagnosed import check_page, write_diagnosis

@@ -20,8 +20,9 @@ from numpy.typing import NDArray
 from safetensors import safe_open
 from torch import Tensor
 
+from stopgrad._utils.extras import require
 from stopgrad.diagnostics.verdict import RANK_COLLAPSED
-from stopgrad.errors import UsageError, first_line, require
+from stopgrad.errors import UsageError, first_line
 from stopgrad.networks.weight_files import SUFFIXES, read_torch
 from stopgrad.stored.formats import TAG, VECTORS, check_npz
 

@@ -10,7 +10,7 @@ from typing import Any
 from stopgrad.diagnostics.diagnosis import Diagnosis, Evidence
 from stopgrad.diagnostics.series import Series
 from stopgrad.diagnostics.verdict import judge
-from stopgrad.errors import UsageError, require
+from stopgrad.errors import UsageError
 from stopgrad.report import sections
 from stopgrad.report.answer import NO_FAULT
 from stopgrad.report.figures.bars import threshold_bars
@@ -34,7 +34,6 @@ def check_page(target: Path) -> None:
 
     Raises:
         UsageError: if the name does not end in .html, or the folder does not exist.
-        MissingExtra: if plotly is not installed.
     """
     if target.suffix.lower() != SUFFIX:
         raise UsageError(f"--plot {target}: the name must end in {SUFFIX}, not '{target.suffix}'")
@@ -42,7 +41,6 @@ def check_page(target: Path) -> None:
         raise UsageError(f"--plot {target}: the folder {target.parent} does not exist; create it first")
     if target.is_dir():
         raise UsageError(f"--plot {target}: this is a folder; choose a file name")
-    require("plotly", "report")
 
 
 def write_diagnosis(

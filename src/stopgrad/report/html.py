@@ -39,7 +39,6 @@ def write_report(run: Path, eigenvalues: Eigenvalues | None = None) -> Path:
 
     Raises:
         UsageError: if `run` is not a run folder, or one of its files is damaged.
-        MissingExtra: if plotly or Pillow is not installed.
     """
     target = run / "report.html"
     write_page(target, render(Run(run), eigenvalues))

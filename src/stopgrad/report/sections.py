@@ -12,10 +12,10 @@ from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
+from PIL import Image
 
 from stopgrad._utils.files import JsonObject
 from stopgrad._utils.shell import quote, quote_path
-from stopgrad.errors import require
 from stopgrad.report import answer
 from stopgrad.report.answer import finite
 from stopgrad.report.figures.curves import MEASURES, NODES
@@ -270,7 +270,7 @@ def png_data_uri(image: NDArray[np.uint8]) -> str:
 def _encoded(content: bytes, shape: tuple[int, ...]) -> str:
     """Encode each image once: a page shows many of them several times."""
     pixels, stream = np.frombuffer(content, np.uint8).reshape(shape), io.BytesIO()
-    require("PIL.Image", "report").fromarray(pixels).save(stream, format="PNG")
+    Image.fromarray(pixels).save(stream, format="PNG")
     return "data:image/png;base64," + base64.b64encode(stream.getvalue()).decode("ascii")
 
 

@@ -16,6 +16,7 @@ from typing import Any
 from pydantic import ValidationError
 
 from stopgrad._utils.files import write_text
+from stopgrad._utils.paths import is_url
 from stopgrad._utils.progress import warn
 from stopgrad.config.parse import read_yaml
 from stopgrad.config.schema import StoredSettings
@@ -23,7 +24,7 @@ from stopgrad.data.finding.data_names import folder_of, path_of, with_path
 from stopgrad.data.settings import NONE
 from stopgrad.data.sources import DataSettings
 from stopgrad.data.splits.splits_file import Kept
-from stopgrad.errors import UsageError, is_url
+from stopgrad.errors import UsageError
 from stopgrad.labels.folders.folder_tables import named_table
 from stopgrad.migrations import paths as old_paths
 from stopgrad.stored.formats import KEY, PLACES

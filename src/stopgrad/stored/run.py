@@ -13,13 +13,14 @@ import numpy as np
 from numpy.typing import NDArray
 
 from stopgrad._utils.files import JsonObject, json_lines
+from stopgrad._utils.paths import local_input
 from stopgrad.diagnostics.before_after import Change, changes_on_test, changes_on_validation, clear_losses
 from stopgrad.diagnostics.diagnosis import COLLAPSES, Diagnosis, Reading
 from stopgrad.diagnostics.doctor import examine, failure
 from stopgrad.diagnostics.remedies import SUSPECTED
 from stopgrad.diagnostics.rules import SETTLED_AFTER
 from stopgrad.diagnostics.series import Series, evidence_series
-from stopgrad.errors import UsageError, local_input
+from stopgrad.errors import UsageError
 from stopgrad.migrations.metrics import unlogged_facts
 from stopgrad.migrations.settings import migrate_settings
 from stopgrad.stored.formats import KEY, METRICS, SUMMARY, check_npz

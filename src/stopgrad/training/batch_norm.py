@@ -8,7 +8,6 @@ import torch.distributed as dist
 from torch import Tensor, nn
 from torch.nn.modules.batchnorm import _BatchNorm
 
-from stopgrad.errors import require
 from stopgrad.runs.fabric import Fabric
 
 log = logging.getLogger("stopgrad")
@@ -39,7 +38,8 @@ def _joined(module: nn.Module, cuda: bool) -> nn.Module:
     forward = type(module).forward
     if forward is _BatchNorm.forward:
         return nn.SyncBatchNorm.convert_sync_batchnorm(module) if cuda else JointBatchNorm.of(module)
-    layers = require("timm.layers", "vision")
+    from timm import layers
+
     if forward is layers.BatchNormAct2d.forward:
         return layers.convert_sync_batchnorm(module) if cuda else JointBatchNormAct.of(module)
     return module

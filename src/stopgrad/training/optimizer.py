@@ -12,7 +12,6 @@ import torch
 from torch import nn
 
 from stopgrad.config.optimizer import OptimizerSettings
-from stopgrad.errors import require
 from stopgrad.methods.method import Learner
 from stopgrad.training.muon import Muon
 
@@ -24,9 +23,6 @@ def build_optimizer(
 
     It has at most four parameter groups: predictor and other weights, each with and without decay. The
     ``peak`` of a group is its highest learning rate. ``each`` is passed to `Muon`.
-
-    Raises:
-        MissingExtra: for LARS without timm.
     """
     # an inverse predictor is a predictor too
     heads = [learner.predictor, *(m for name, m in learner.named_children() if name == "inverse")]
@@ -45,8 +41,9 @@ def build_optimizer(
         return torch.optim.AdamW(groups, lr=settings.lr, fused=fused)
     if settings.name == "muon":
         return Muon(groups, settings.lr, settings.momentum, each)
-    lars = require("timm.optim", "vision").Lars
-    return lars(
+    from timm.optim import Lars
+
+    return Lars(
         groups,
         lr=settings.lr,
         momentum=settings.momentum,

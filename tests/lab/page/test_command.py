@@ -125,12 +125,12 @@ def test_check_fails_where_the_page_is_not_there_or_ends_elsewhere(pages, capsys
 
 
 def test_check_fails_where_the_html_cannot_be_built(pages, monkeypatch, capsys):
-    def broken(name, extra):
-        raise command.UsageError("plotly is not installed")
+    def broken(_):
+        raise command.UsageError("the figure is wrong")
 
-    monkeypatch.setattr("stopgrad.theory.figures.sketch.require", broken)
+    monkeypatch.setattr("stopgrad.theory.figures.sketch.Sketch.figure", broken)
     assert command.main(["--store", "store", "--check"]) == 1
-    assert "plotly is not installed" in capsys.readouterr().err
+    assert "the figure is wrong" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(

@@ -19,12 +19,13 @@ from typing import IO, NamedTuple, cast
 
 from stopgrad._utils import windows
 from stopgrad._utils.files import new_name, patiently, whole_file
+from stopgrad._utils.paths import check_name, is_url, refuse_credentials
 from stopgrad._utils.shell import WINDOWS
 from stopgrad.data.files.buckets.clients import LIBRARIES, Object
 from stopgrad.data.files.buckets.listing import listed
 from stopgrad.data.files.buckets.reading import ObjectFile
 from stopgrad.data.files.buckets.url import Url
-from stopgrad.errors import ReadFailure, UsageError, check_name, is_url, refuse_credentials
+from stopgrad.errors import ReadFailure, UsageError
 
 Place = Path | Url
 _STARTS = tuple(f"{scheme}://" for scheme in LIBRARIES)

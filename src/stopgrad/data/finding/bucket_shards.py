@@ -3,9 +3,10 @@
 import re
 from glob import has_magic
 
+from stopgrad._utils.extras import require
 from stopgrad.data.files.buckets.listing import Listing
 from stopgrad.data.files.storage import Url
-from stopgrad.errors import UsageError, require
+from stopgrad.errors import UsageError
 
 
 def find_bucket_shards(pattern: Url) -> tuple[list[str], Listing]:

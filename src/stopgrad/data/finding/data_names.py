@@ -5,13 +5,14 @@ import logging
 from contextlib import suppress
 from pathlib import Path
 
+from stopgrad._utils.paths import is_url, refuse_credentials
 from stopgrad.data.files.storage import Place, exists, place_of, relative, resolved
 from stopgrad.data.finding.folder_index import has_images
 from stopgrad.data.settings import DataSettings
 from stopgrad.data.sources import DATASETS, is_data_set
 from stopgrad.data.sources.objects import PYTHON
 from stopgrad.data.splits.splits_file import Kept
-from stopgrad.errors import MissingExtra, ReadFailure, is_url, refuse_credentials
+from stopgrad.errors import MissingExtra, ReadFailure
 
 log = logging.getLogger(__name__)
 

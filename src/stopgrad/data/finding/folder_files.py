@@ -14,6 +14,7 @@ from pathlib import Path
 
 import numpy as np
 
+from stopgrad._utils.extras import install
 from stopgrad.data.decoding.decode import SUFFIXES, is_dicom, printable, reads_heic, suffix_of
 from stopgrad.data.decoding.failures import (
     is_deleted,
@@ -27,7 +28,7 @@ from stopgrad.data.files.storage import Url
 from stopgrad.data.files.stores import Files
 from stopgrad.data.skipped import NO_IMAGES, Skipped
 from stopgrad.data.workers.parallel import in_parallel
-from stopgrad.errors import UsageError, install
+from stopgrad.errors import UsageError
 from stopgrad.labels.tables import workbook
 
 #: suffixes of images that need pillow-heif

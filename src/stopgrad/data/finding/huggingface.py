@@ -26,6 +26,7 @@ from typing import Any
 import numpy as np
 import torch
 
+from stopgrad._utils.extras import require
 from stopgrad.data.assemble import FEWEST, PART_NAMES, Found, grouped, skipped_rows
 from stopgrad.data.dataset import LoadedData
 from stopgrad.data.decoding.choose_reading import settle
@@ -39,7 +40,7 @@ from stopgrad.data.files.stores import Held, Store
 from stopgrad.data.parts import FilePart, held_out_count
 from stopgrad.data.settings import NONE, DataSettings, fit_of
 from stopgrad.data.skipped import Skipped
-from stopgrad.errors import UsageError, require, unknown
+from stopgrad.errors import UsageError, unknown
 from stopgrad.labels.interpreter import interpret
 from stopgrad.labels.objects.columns import cells_in_columns, rows_of_cells
 from stopgrad.labels.tables.table_columns import find_roles

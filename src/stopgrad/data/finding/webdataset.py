@@ -31,6 +31,7 @@ from pathlib import Path
 import numpy as np
 import torch
 
+from stopgrad._utils.extras import require
 from stopgrad.data.assemble import PART_NAMES, Found, grouped, skipped_rows
 from stopgrad.data.decoding.decode import ADDED_SUFFIXES, SUFFIXES, UnreadableImage, printable
 from stopgrad.data.decoding.failures import (
@@ -45,7 +46,7 @@ from stopgrad.data.finding.bucket_shards import find_bucket_shards
 from stopgrad.data.settings import DataSettings
 from stopgrad.data.skipped import Skipped
 from stopgrad.data.workers.sharing import shared_map
-from stopgrad.errors import FileForbidden, FileGone, ReadFailure, UsageError, require
+from stopgrad.errors import FileForbidden, FileGone, ReadFailure, UsageError
 from stopgrad.labels.interpreter import Rows, interpret
 
 log = logging.getLogger(__name__)

@@ -13,6 +13,7 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
+from stopgrad._utils.paths import is_url, local_input
 from stopgrad._utils.resize import legacy_square, resize_square
 from stopgrad.data.assemble import FEWEST, Classes, Found, build_parts, never_kept, undecoded
 from stopgrad.data.dataset import Dataset, LoadedData
@@ -38,7 +39,7 @@ from stopgrad.data.standard.digits import load_digits
 from stopgrad.data.standard.imagenet import ILSVRC, find_imagenet
 from stopgrad.data.standard.stl10 import load_stl10
 from stopgrad.data.standard.tiny_imagenet import load_tiny_imagenet
-from stopgrad.errors import UsageError, is_url, local_input, unknown
+from stopgrad.errors import UsageError, unknown
 
 __all__ = [
     "DATASETS",

@@ -12,7 +12,7 @@ from stopgrad.data.decoding.failures import (
     raise_if_machine,
 )
 from stopgrad.data.settings import DataSettings
-from stopgrad.errors import MissingExtra, UsageError, require
+from stopgrad.errors import UsageError
 
 
 @dataclass(frozen=True)
@@ -49,9 +49,10 @@ def locate(official: Official, settings: DataSettings) -> Path:
 
 
 def _download(official: Official, base: Path) -> Path:
-    utilities = require("torchvision.datasets.utils", "vision")
+    from torchvision.datasets.utils import download_url
+
     try:
-        utilities.download_url(official.url, str(base), official.archive, official.md5)
+        download_url(official.url, str(base), official.archive, official.md5)
     # from urllib, ssl, sockets, or torchvision's own RuntimeError: the advice is the same for all
     except Exception as error:
         raise UsageError(
@@ -66,8 +67,6 @@ def damage_is_usage(official: Official, path: Path) -> Iterator[None]:
     """Turn any exception from a damaged archive into a one-line ``UsageError`` that names the archive."""
     try:
         yield
-    except MissingExtra:
-        raise
     except UsageError as error:
         raise UsageError(f"data {official.name}: {path}: {error}") from error
     # damaged tar, gzip, zip, pickle and text files raise exceptions of many kinds

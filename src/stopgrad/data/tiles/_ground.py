@@ -13,6 +13,7 @@ from typing import IO, Any
 import numpy as np
 from numpy.typing import NDArray
 
+from stopgrad._utils.extras import require
 from stopgrad.data.decoding.decode import UnreadableImage, decoding, suffix_of
 from stopgrad.data.decoding.failures import watched
 from stopgrad.data.decoding.formats import tiff
@@ -20,7 +21,7 @@ from stopgrad.data.decoding.formats.pillow import ORIENTATION
 from stopgrad.data.decoding.formats.raster import mirrored
 from stopgrad.data.files.storage import in_bucket, open_file
 from stopgrad.data.tiles.scene import version_of, windows_of
-from stopgrad.errors import MissingExtra, require
+from stopgrad.errors import MissingExtra
 
 Points = NDArray[np.float64]
 """x and y of N points, (N, 2). Longitude comes before latitude."""

@@ -6,12 +6,12 @@ from dataclasses import replace
 
 import numpy as np
 
+from stopgrad._utils.extras import require
 from stopgrad.data.decoding.decode import UnreadableImage
 from stopgrad.data.decoding.formats.pillow import pillow
 from stopgrad.data.decoding.formats.raster import Raster, Values, with_gaps
 from stopgrad.data.tiles._ground import Ground, length_in_words
 from stopgrad.data.usual_names import counted, some
-from stopgrad.errors import require
 
 TOLERANCE = 0.05
 """Pixel sizes that differ by less are the same, as those of two scanners at one magnification."""

@@ -12,6 +12,7 @@ from xml.etree import ElementTree
 
 import numpy as np
 
+from stopgrad._utils.extras import require
 from stopgrad.classifiers.labels import Ints
 from stopgrad.data.files.storage import Place, resolved, whole_output
 from stopgrad.data.sources import Part
@@ -19,7 +20,7 @@ from stopgrad.data.tiles._ground import LONGITUDE_LATITUDE, SOFTWARE, Ground, wi
 from stopgrad.data.tiles.scan import paths_of
 from stopgrad.data.tiles.store import Tiles
 from stopgrad.data.usual_names import some
-from stopgrad.errors import UsageError, require
+from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying.class_maps import colours_of
 from stopgrad.jobs.classifying.map_folder import MapFolder
 from stopgrad.jobs.tables import remove_result, replace_result

@@ -9,10 +9,11 @@ import numpy as np
 import torch
 from torch import Tensor, nn
 
+from stopgrad._utils.extras import require
 from stopgrad.classifiers.model import Model
 from stopgrad.classifiers.shift import halved
 from stopgrad.data.finding.data_names import folder_of
-from stopgrad.errors import UsageError, require
+from stopgrad.errors import UsageError
 from stopgrad.exports import export_encoder, sample_files
 from stopgrad.exports.examples import with_classifier
 from stopgrad.exports.models import traced_for_onnx

@@ -3,9 +3,11 @@
 from dataclasses import dataclass
 from pathlib import Path
 
+from stopgrad._utils.extras import require
+from stopgrad._utils.paths import local_output
 from stopgrad._utils.progress import phase
 from stopgrad.data.files.storage import Place, check_writable, place_of, resolved
-from stopgrad.errors import UsageError, local_output, require
+from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying._classification import Classification
 from stopgrad.jobs.classifying._geo_files import check_layers, write_layers
 from stopgrad.jobs.classifying._onnx import export_onnx

@@ -16,6 +16,7 @@ from typing import Any
 
 import numpy as np
 import torch
+from PIL import Image
 
 from stopgrad._utils.files import whole_file
 from stopgrad.classifiers.labels import Ints
@@ -24,7 +25,6 @@ from stopgrad.data.thumbnails import as_picture
 from stopgrad.data.tiles.grid import own_start
 from stopgrad.data.tiles.store import Tiles
 from stopgrad.data.workers.parallel import in_parallel
-from stopgrad.errors import require
 from stopgrad.jobs.images import EmbeddedImages
 
 SIDE = 640
@@ -104,7 +104,7 @@ def _shown_size(height: int, width: int) -> tuple[int, int]:
 def _overview(part: Part, tiles: Tiles, rows: Ints, folder: Path) -> bytes:
     """Return a small JPEG of a scene's tiles, as the encoder reads them. It is kept in ``folder``."""
     height, width = tiles.sides[tiles.scene[rows[0]]].tolist()
-    boxes, images = _boxes(tiles, rows), require("PIL.Image", "vision")
+    boxes = _boxes(tiles, rows)
     described = repr((SIDE, height, width, boxes, part.reading)).encode() + tiles.digests[rows].tobytes()
     if (kept := folder / f"{hashlib.sha256(described).hexdigest()[:32]}.overview").is_file():
         return kept.read_bytes()
@@ -113,10 +113,10 @@ def _overview(part: Part, tiles: Tiles, rows: Ints, folder: Path) -> bytes:
     def shrunk(i: int) -> Any:
         left, top, right, bottom = shown[i]
         picture = as_picture(torch.from_numpy(part.decode(i)))
-        return picture.resize((right - left, bottom - top), images.Resampling.BOX, reducing_gap=2)
+        return picture.resize((right - left, bottom - top), Image.Resampling.BOX, reducing_gap=2)
 
     visible = [i for i, (left, top, right, bottom) in enumerate(shown) if right > left and bottom > top]
-    whole = images.new("RGB", _shown_size(height, width), _EMPTY)
+    whole = Image.new("RGB", _shown_size(height, width), _EMPTY)
     for i, small in zip(visible, in_parallel(shrunk, visible, "Drawing a scene", part.workers), strict=True):
         whole.paste(small, tuple(shown[i][:2]))
     whole.save(stream := io.BytesIO(), "JPEG", quality=85)

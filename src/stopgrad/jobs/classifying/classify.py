@@ -4,9 +4,10 @@ from pathlib import Path
 
 from torch import nn
 
+from stopgrad._utils.paths import local_input
 from stopgrad._utils.progress import display
 from stopgrad.data.settings import NONE
-from stopgrad.errors import UsageError, local_input
+from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying._batches import compare_batches
 from stopgrad.jobs.classifying._from_labels import from_labels, keep
 from stopgrad.jobs.classifying._from_saved import from_saved

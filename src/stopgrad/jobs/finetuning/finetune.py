@@ -10,6 +10,7 @@ from typing import Any
 from torch import nn
 
 from stopgrad._utils.files import to_json
+from stopgrad._utils.paths import local_output
 from stopgrad._utils.progress import clock, display, phase, warn
 from stopgrad.config import flags
 from stopgrad.config.finetune import for_window, settings_for
@@ -17,7 +18,7 @@ from stopgrad.config.layers import section
 from stopgrad.config.parse import merge, read_yaml
 from stopgrad.config.schema import RunSettings, validate
 from stopgrad.data.sources import DataSettings, listed_once
-from stopgrad.errors import UsageError, local_output
+from stopgrad.errors import UsageError
 from stopgrad.jobs import new_runs
 from stopgrad.jobs.adapting import adapt
 from stopgrad.jobs.finetuning import preparing, teacher

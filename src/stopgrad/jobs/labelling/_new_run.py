@@ -15,14 +15,15 @@ from filelock import FileLock
 
 from stopgrad import jobs
 from stopgrad._utils.files import write_text
+from stopgrad._utils.paths import local_input, local_output
 from stopgrad._utils.progress import phase
 from stopgrad.adaptation.request import Names, settings_for, sources_of
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.sources import DataSettings
 from stopgrad.data.splits.splits_file import Kept
-from stopgrad.errors import UsageError, local_input, local_output
-from stopgrad.jobs.inputs import changes_of, data_changes
+from stopgrad.errors import UsageError
+from stopgrad.jobs.inputs import Data, changes_of, data_changes
 from stopgrad.jobs.new_runs import each_run_name
 from stopgrad.runs.lineage import newest
 from stopgrad.runs.time_limit import seconds_of
@@ -38,7 +39,7 @@ _IMPROVED = r"-(refit|finetuned)\d+"
 """The end of the name of a run that the page has improved."""
 
 
-def new_run_for(place: str | Path, data: jobs.Data, device: str, **adapting: Any) -> "NewRun | None":
+def new_run_for(place: str | Path, data: Data, device: str, **adapting: Any) -> "NewRun | None":
     """Do `NewRun.of` if the first argument of `label` names images; return None if it names a run."""
     if _is_folder_of_images(place):
         return NewRun.of(place, data, device, **adapting)
@@ -74,7 +75,7 @@ class NewRun:
 
     @classmethod
     def of(
-        cls, images: str | Path, data: jobs.Data, device: str, out: str | Path | None = None,
+        cls, images: str | Path, data: Data, device: str, out: str | Path | None = None,
         time: str | float | None = None, weights: Names = None,
     ) -> "NewRun":  # fmt: skip
         """Check the arguments of `label`, and choose the run's folder. Nothing is written."""

@@ -5,7 +5,6 @@ from pathlib import Path
 
 from torch import nn
 
-from stopgrad import jobs
 from stopgrad._utils.progress import display
 from stopgrad._utils.results import TableResult
 from stopgrad.adaptation.request import Names
@@ -17,7 +16,7 @@ from stopgrad.data.settings import NONE
 from stopgrad.errors import UsageError
 from stopgrad.jobs import earlier
 from stopgrad.jobs.images import ImageSource
-from stopgrad.jobs.inputs import Inputs, job
+from stopgrad.jobs.inputs import Data, Inputs, job
 from stopgrad.jobs.labelling._improvement import with_newest_run
 from stopgrad.jobs.labelling._new_run import new_run_for
 from stopgrad.jobs.labelling._pool import FIRST, drawable
@@ -42,7 +41,7 @@ class Suggested(TableResult):
 
 @job()
 def suggest(
-    run: str | Path, count: int, out: str | Path, data: jobs.Data = None, *,
+    run: str | Path, count: int, out: str | Path, data: Data = None, *,
     labels: LabelsLike = None, random: int = 0, device: str = "auto", quiet: bool = False,
     model: nn.Module | None = None,
     time: str | float | None = None, weights: Names = None, classifier: str | Path | None = None,

@@ -17,7 +17,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from unittest.mock import patch
 
-from stopgrad.errors import require, unknown
+from stopgrad._utils.extras import require
+from stopgrad.errors import unknown
 from stopgrad.lab.ledger.schema import Result, Trial
 from stopgrad.lab.ledger.store import THREADS
 from stopgrad.lab.ledger.trials import run_trial

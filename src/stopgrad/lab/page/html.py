@@ -30,11 +30,7 @@ the maximum below."""
 
 
 def render(rows: Sequence[Row]) -> str:
-    """Return the whole page; the same rows give the same text.
-
-    Raises:
-        MissingExtra: if plotly is not installed.
-    """
+    """Return the whole page; the same rows give the same text."""
     counted = tables.counts(rows)
     papers = tables.by_paper(rows)
     header = (

@@ -7,6 +7,7 @@ from typing import Any
 
 import numpy as np
 
+from stopgrad._utils.extras import require
 from stopgrad.data.files.storage import Place, local_copy
 from stopgrad.data.tiles._ground import (
     DRIVERS,
@@ -19,7 +20,7 @@ from stopgrad.data.tiles._ground import (
 )
 from stopgrad.data.tiles.store import Tiles
 from stopgrad.data.usual_names import some
-from stopgrad.errors import UsageError, require
+from stopgrad.errors import UsageError
 from stopgrad.labels.shapes.positions import OF_SCENE, near_scene
 
 SUFFIXES = (".tif", ".tiff", ".png", ".jp2")

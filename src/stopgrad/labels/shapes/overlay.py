@@ -8,9 +8,10 @@ from typing import Any
 
 import numpy as np
 
+from stopgrad._utils.extras import require
 from stopgrad.data.tiles._ground import Ground, Points, gdal_errors, with_gdal
 from stopgrad.data.tiles.store import Tiles
-from stopgrad.errors import UsageError, require
+from stopgrad.errors import UsageError
 from stopgrad.labels.shapes.positions import ANY_SCENE, MICRONS, OF_SCENE, PIXELS, Shape, near_scene
 
 _SLIVER = 1e-3

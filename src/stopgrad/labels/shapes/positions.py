@@ -7,10 +7,11 @@ from typing import NamedTuple
 
 import numpy as np
 
+from stopgrad._utils.extras import require
 from stopgrad.data.tiles._ground import LONGITUDE_LATITUDE, Points, gdal_errors, with_gdal
 from stopgrad.data.tiles.store import Tiles
 from stopgrad.data.usual_names import some
-from stopgrad.errors import UsageError, require
+from stopgrad.errors import UsageError
 from stopgrad.labels.label_kinds import parsed_numbers
 
 PIXELS, MICRONS, OF_SCENE = "pixels", "microns", "scene"

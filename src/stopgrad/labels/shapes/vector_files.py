@@ -8,11 +8,12 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, NamedTuple
 
+from stopgrad._utils.extras import require
 from stopgrad.data.files.storage import Place, exists
 from stopgrad.data.settings import DataSettings
 from stopgrad.data.tiles._ground import LONGITUDE_LATITUDE
 from stopgrad.data.usual_names import counted, some
-from stopgrad.errors import UsageError, require
+from stopgrad.errors import UsageError
 from stopgrad.labels.shapes.positions import PIXELS
 from stopgrad.labels.tables.spreadsheet import Row, clean, read_bytes, read_text
 from stopgrad.labels.tools.qupath import REGION, region_notes

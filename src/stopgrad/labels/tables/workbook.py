@@ -3,9 +3,10 @@
 import io
 from typing import Any
 
+from stopgrad._utils.extras import require
 from stopgrad.data.decoding.failures import raise_if_machine
 from stopgrad.data.files.storage import Place
-from stopgrad.errors import UsageError, first_line, require
+from stopgrad.errors import UsageError, first_line
 from stopgrad.labels.tables.spreadsheet import Row, clean, read_bytes
 
 SUFFIXES = frozenset({".xlsx", ".xlsm", ".xlsb", ".xls", ".ods"})

@@ -4,12 +4,10 @@ import html
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from stopgrad.errors import require
-
 if TYPE_CHECKING:
     from plotly.graph_objects import Figure
 else:
-    Figure = Any  # plotly is an extra, and slow to import
+    Figure = Any  # plotly is slow to import
 
 Z, P = "#2b83d6", "#e8710a"  # the colours of the projection and the prediction, in every picture
 ACCENT, PROBE, GREY, ALARM = "#1f9d6b", "#9a6fd0", "#8a929c", "#d93a4a"
@@ -19,11 +17,7 @@ MOST_MARKERS = 60  # lines with more values have no markers
 
 
 def empty_figure(x: str, y: str, height: int = 330) -> Figure:
-    """Return a figure without data; `x` and `y` are the titles of its axes, `height` is in pixels.
-
-    Raises:
-        MissingExtra: if plotly is not installed.
-    """
+    """Return a figure without data; `x` and `y` are the titles of its axes, `height` is in pixels."""
     clear = "rgba(0,0,0,0)"
     layout = {  # set all at once, because every change of a plotly figure is slow
         "template": "none",
@@ -38,7 +32,9 @@ def empty_figure(x: str, y: str, height: int = 330) -> Figure:
         "xaxis": titled_axis(x),
         "yaxis": titled_axis(y),
     }
-    return require("plotly.graph_objects", "report").Figure(layout=layout)
+    from plotly import graph_objects
+
+    return graph_objects.Figure(layout=layout)
 
 
 def titled_axis(title: str) -> dict[str, Any]:

@@ -11,8 +11,6 @@ from typing import TYPE_CHECKING, Any, Literal
 
 import numpy as np
 
-from stopgrad.errors import require
-
 if TYPE_CHECKING:
     from plotly.graph_objects import Figure
 else:
@@ -105,13 +103,11 @@ class Sketch:
                 yield _number(i)
 
     def figure(self) -> Figure:
-        """Convert to a plotly Figure, which validates every value.
+        """Convert to a plotly Figure, which validates every value."""
+        from plotly import graph_objects
 
-        Raises:
-            MissingExtra: if plotly is not installed.
-        """
         layout = {"template": "none", **self.layout}
-        return require("plotly.graph_objects", "report").Figure({"data": self.data, "layout": layout})
+        return graph_objects.Figure({"data": self.data, "layout": layout})
 
     def content(self) -> dict[str, Any]:
         """Return ``data`` and ``layout`` for JSON, with numeric arrays as base64 of their bytes."""

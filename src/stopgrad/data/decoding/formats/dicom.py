@@ -10,8 +10,8 @@ from typing import IO, Any
 
 import numpy as np
 
+from stopgrad._utils.extras import require
 from stopgrad.data.decoding.formats.raster import Form, Raster, Values, library, type_of
-from stopgrad.errors import require
 
 HEAD = 132
 """Bytes at the start of a file that `starts_as_dicom` needs."""

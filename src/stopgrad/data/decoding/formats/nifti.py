@@ -12,8 +12,8 @@ from typing import IO, Any
 
 import numpy as np
 
+from stopgrad._utils.extras import require
 from stopgrad.data.decoding.formats.raster import Form, Raster, Values, check_size, type_of
-from stopgrad.errors import require
 
 _GZIP = b"\x1f\x8b"
 _VERSIONS = {b"\x5c\1\0\0": 1, b"\0\0\1\x5c": 1, b"\x1c\2\0\0": 2, b"\0\0\2\x1c": 2}

@@ -10,7 +10,9 @@ from importlib.util import find_spec
 from typing import IO, TYPE_CHECKING, Any
 
 import numpy as np
+import PIL.Image
 from numpy.typing import NDArray
+from PIL import ImageOps
 
 from stopgrad.data.decoding.formats.raster import (
     OPAQUE,
@@ -23,7 +25,6 @@ from stopgrad.data.decoding.formats.raster import (
     type_of,
     upright,
 )
-from stopgrad.errors import require
 
 if TYPE_CHECKING:
     from PIL.Image import Image
@@ -43,10 +44,9 @@ def reads_heic() -> bool:
 @cache
 def pillow() -> Any:
     """Return the module ``PIL.Image``, with support for HEIC if pillow-heif is installed."""
-    images = require("PIL.Image", "vision")
     if reads_heic():
         importlib.import_module("pillow_heif").register_heif_opener()
-    return images
+    return PIL.Image
 
 
 def orientation_of(image: "Image") -> object:
@@ -151,8 +151,7 @@ def eight_bit(image: "Image", channels: int) -> Pixels:
     """Convert an image to upright uint8 (1 or 3, H, W) with Pillow alone."""
     image.load()  # a PNG may have its orientation after the pixels
     if image.getexif().get(ORIENTATION, 1) != 1:  # Pillow would copy an upright image
-        operations: Any = require("PIL.ImageOps", "vision")
-        image = operations.exif_transpose(image)
+        image = ImageOps.exif_transpose(image)
     if image.mode in _DEEP:
         return np.repeat(_to_8_bit(np.asarray(image))[None], channels, axis=0)
     if image.has_transparency_data:

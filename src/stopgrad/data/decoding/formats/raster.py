@@ -7,6 +7,7 @@ import logging
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import cache, reduce
+from importlib import import_module
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -15,7 +16,6 @@ from numpy.typing import NDArray
 from stopgrad.data.decoding.range_losses import OnLoss, RangeLoss
 from stopgrad.data.decoding.ranges import own_range, sampling_step, scaled
 from stopgrad.data.decoding.reading import TYPES, Reading, Spans
-from stopgrad.errors import require
 
 Pixels = NDArray[np.uint8]
 Values = NDArray[Any]
@@ -90,10 +90,10 @@ class Form(NamedTuple):
 
 @cache
 def library(name: str) -> Any:
-    """Import tifffile or imagecodecs; `MissingExtra` if it is not installed."""
+    """Import tifffile or imagecodecs, which takes too long for every start."""
     # without a handler, its remarks on odd metadata would be printed for every file in every epoch
     logging.getLogger(name).addHandler(logging.NullHandler())
-    return require(name, "vision")
+    return import_module(name)
 
 
 def type_of(dtype: Any) -> int:

@@ -11,8 +11,9 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from stopgrad._utils.extras import require
 from stopgrad.data.files.buckets.retries import retried
-from stopgrad.errors import FileGone, MissingExtra, ReadFailure, require
+from stopgrad.errors import FileGone, MissingExtra, ReadFailure
 
 LIBRARIES = {"s3": "s3fs", "gs": "gcsfs", "gcs": "gcsfs", "az": "adlfs", "abfs": "adlfs", "abfss": "adlfs"}
 """The library for each scheme."""

@@ -19,6 +19,7 @@ from typing import Any
 from zipfile import ZipFile
 
 import numpy as np
+import PIL
 from numpy.typing import NDArray
 
 from stopgrad._utils.files import whole_file
@@ -34,7 +35,7 @@ from stopgrad.data.files.blobs import Columns, Texts
 from stopgrad.data.files.caches.space import cache_folder
 from stopgrad.data.files.stores import Store
 from stopgrad.data.workers.sharing import is_helped, shared_map
-from stopgrad.errors import ReadFailure, require
+from stopgrad.errors import ReadFailure
 
 log = logging.getLogger(__name__)
 
@@ -159,7 +160,7 @@ def cache_file(kind: str, key: str) -> Path:
 
 def decoders() -> str:
     """Return the versions of the cache and of the decoders. Other versions may read other files."""
-    return f"{_VERSION} {require('PIL', 'vision').__version__} {reads_heic()} {_other_decoders()}"
+    return f"{_VERSION} {PIL.__version__} {reads_heic()} {_other_decoders()}"
 
 
 @cache
