@@ -3,7 +3,10 @@
 The features must be those of the network that was saved; its batch norms have random weights and statistics.
 """
 
+import argparse
 import copy
+from collections import defaultdict
+from fractions import Fraction
 from functools import cache
 
 import numpy as np
@@ -13,12 +16,14 @@ import torch
 import torchvision
 from lightly.models import resnet as lightly_resnets
 from lightly.models.modules import BYOLPredictionHead, BYOLProjectionHead
+from lightning_fabric.utilities.data import AttributeDict
 from PIL import Image
 from safetensors.torch import save_file
 from torch import nn
 
 from stopgrad import diagnostics
 from stopgrad.errors import UsageError
+from stopgrad.networks.weight_files import file_in, read_weights
 from stopgrad.postmortem import checkpoints
 from stopgrad.postmortem.checkpoints import load_foreign
 from stopgrad.postmortem.diagnose import diagnose
@@ -332,6 +337,41 @@ def test_what_does_not_match_exactly_is_refused(tmp_path, monkeypatch):
     refused({"format": 1, "learner": {}}, "resnet18", "a checkpoint of stopgrad; use its run folder")
     config = {"state_dict": weights, "hyper_parameters": Planted()}
     refused(config, "resnet18", r"by running code .* torch\.save\(c\['state_dict'\], 'weights\.pt'\)")
+
+
+@pytest.mark.parametrize("zipped", [True, False])
+def test_scores_and_options_beside_the_weights_are_left_unread(zipped, tmp_path):
+    weights, file = nn.Linear(2, 2).state_dict(), tmp_path / "model_best.pth.tar"
+    beside = {
+        "best": np.float64(0.9), "losses": np.arange(3.0), "names": np.array(["a", None]),
+        "args": argparse.Namespace(out=tmp_path, lr=np.float32(1)), "history": defaultdict(list, a=[1]),
+        "hyper_parameters": AttributeDict(lr=0.1), "random": np.random.RandomState(0).get_state(),
+    }  # fmt: skip
+    torch.save({"model": weights, **beside}, file, _use_new_zipfile_serialization=zipped)
+    assert file_in(tmp_path) == file
+    torch.testing.assert_close(read_weights(file), dict(weights))
+
+
+def test_no_function_of_an_allowed_library_is_called(tmp_path):
+    class Writes:
+        def __reduce__(self):
+            return np.save, (str(tmp_path / "written.npy"), 1)
+
+    torch.save({"w": torch.ones(1), "score": Writes()}, tmp_path / "a.pt")
+    assert list(read_weights(tmp_path / "a.pt")) == ["w"]
+    assert not (tmp_path / "written.npy").exists()
+
+
+@pytest.mark.parametrize("form", ["module", "module under model", "model", "net"])
+def test_the_advice_for_a_file_that_needs_code_works(form, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    net, others = nn.Linear(2, 2), {"share": Fraction(1, 2)}
+    modules = {"module": net, "module under model": {"model": net}}
+    torch.save(modules.get(form, {form: net.state_dict(), **others}), "a.pt")
+    with pytest.raises(UsageError, match="running code") as refusal:
+        read_weights(tmp_path / "a.pt")
+    exec(str(refusal.value).partition("its weights: ")[2], {"torch": torch, "FILE": "a.pt"})
+    assert [key.removeprefix("net.") for key in read_weights(tmp_path / "weights.pt")] == ["weight", "bias"]
 
 
 def test_files_that_are_no_checkpoints(tmp_path):

@@ -166,7 +166,7 @@ def damaged(tmp_path, rng):
         "objects.npy": "Python objects",
         "objects.npz": "no array .* of real numbers; it contains v .* object",
         "pickle.pt": "not a file of torch.save|by running code",
-        "planted.pt": "contains a .*Fail.*torch.save\\(c\\['state_dict'\\]",
+        "planted.pt": "contains a .*Fail.*save only its weights",
         "cut.npy": "cut off", "header.npy": "damaged", "cut.npz": "damaged", "inner.npz": "cut off",
         "text.npy": "not a .npy file", "text.npz": "not a .npz file",
         "text.pt": "not a file of torch.save",

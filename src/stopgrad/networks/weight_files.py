@@ -1,11 +1,11 @@
 """Read weight files of other libraries, without running any code that they contain."""
 
-import argparse
 import json
 import pickle
 import re
 import warnings
 import zipfile
+from collections import OrderedDict
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
@@ -24,12 +24,34 @@ FILES = ("model.safetensors", "pytorch_model.bin")
 """Names that transformers and timm give the weight file in a folder, next to ``config.json``."""
 INDEXES = tuple(f"{name}.index.json" for name in FILES)
 """What replaces them if the weights are split into several files, the shards: a list of these."""
-SUFFIXES = (".pt", ".pth", ".ckpt", ".bin", ".safetensors")
-"""Allowed suffixes of weight files."""
+SUFFIXES = (".pt", ".pth", ".tar", ".ckpt", ".bin", ".safetensors")
+"""Allowed suffixes of weight files. ``model.pth.tar`` is a file of ``torch.save``, not an archive."""
 DESCRIPTIONS = ("config.json", "preprocessor_config.json")
 """Files next to the weights that describe the network and its images."""
 CONTAINERS = ("state_dict", "model_state_dict", "model")
 """Keys under which frameworks store the weights in a checkpoint."""
+_BESIDE_WEIGHTS = re.compile(
+    r"(numpy|argparse|pathlib|datetime|collections|typing|types|omegaconf|yacs|easydict|ml_collections|"
+    r"(pytorch_)?lightning(_fabric)?)\..+|dict|list|tuple|int|float|str|bool|range|slice"
+)
+"""The classes of the scores and options that people save beside the weights."""
+
+
+class _Unread:
+    """Stands for an object of `_BESIDE_WEIGHTS`, so that none of its code runs."""
+
+    def __new__(cls, *_: object) -> Any:
+        return super().__new__(cls)
+
+    def __setstate__(self, state: object) -> None:
+        pass
+
+
+class _UnreadMapping(_Unread):
+    """The same for a subclass of dict. torch puts items only into plain dictionaries."""
+
+    def __new__(cls, *_: object) -> Any:
+        return OrderedDict()
 
 
 def shards_of(path: Path) -> list[Path]:
@@ -97,33 +119,54 @@ def _read_shard(path: Path) -> dict[str, Tensor]:
 
 
 def read_torch(path: Path) -> Any:
-    """Load a file of ``torch.save`` to the CPU. It may hold only tensors and plain values.
+    """Load the tensors and plain values of a file of ``torch.save`` to the CPU. No code from it runs.
 
-    Tensors stay on disk until they are used, if the file's format allows it.
+    Tensors stay on disk until they are used, if the file's format allows it. NumPy's numbers, paths and the
+    options of usual libraries are left unread.
 
     Raises:
         UsageError: if the file is damaged, or holds objects that cannot be restored without running code.
     """
-    try:
-        with (
-            warnings.catch_warnings(action="ignore"),  # about pickles that torch did not write
-            torch.serialization.safe_globals([argparse.Namespace]),  # DINO stores its options in one
-        ):
-            return torch.load(path, map_location="cpu", weights_only=True, mmap=zipfile.is_zipfile(path))
-    except pickle.UnpicklingError as error:
-        found = re.search(r"GLOBAL ([\w.]+)", str(error))
-        if found is None:
-            raise UsageError(f"{path}: not a file of torch.save, or damaged") from None
-        raise UsageError(
-            f"{path}: contains a {found[1]}, which can only be loaded by running code from the file; if you "
-            "trust the file, save only its weights: c = torch.load(FILE, weights_only=False); "
-            "torch.save(c['state_dict'], 'weights.pt')"
-        ) from None
-    except OSError:
-        raise
-    except Exception as error:  # a restricted unpickler may raise any error on other files
-        reraise_machine_failure(error)
-        raise UsageError(f"{path}: not a file of torch.save, or damaged ({first_line(error)})") from None
+    unread: dict[str, Any] = {}
+    while True:  # torch names one class at a time
+        try:
+            with (
+                warnings.catch_warnings(action="ignore"),  # about pickles that torch did not write
+                torch.serialization.safe_globals([(kind, name) for name, kind in unread.items()]),
+            ):
+                return torch.load(path, map_location="cpu", weights_only=True, mmap=zipfile.is_zipfile(path))
+        except pickle.UnpicklingError as error:
+            if (found := re.search(r"GLOBAL ([\w.]+)", str(error))) is None:
+                raise UsageError(f"{path}: not a file of torch.save, or damaged") from None
+            name = found[1] if "." in found[1] else f"builtins.{found[1]}"
+            if name in unread or not _BESIDE_WEIGHTS.fullmatch(found[1]):
+                raise _needs_code(path, found[1]) from None
+            unread[name] = _UnreadMapping if name.lower().endswith(("dict", "cfgnode")) else _Unread
+        except OSError:
+            raise
+        except Exception as error:  # a restricted unpickler may raise any error on other files
+            reraise_machine_failure(error)
+            raise UsageError(f"{path}: not a file of torch.save, or damaged ({first_line(error)})") from None
+
+
+def _needs_code(path: Path, name: str) -> UsageError:
+    """Return the error for a file with an object of the class ``name``, and a remedy that fits the file."""
+    with path.open("rb") as file:
+        start = file.read(2**20)  # the pickle comes before the tensors
+
+    def has(text: str) -> bool:
+        return len(text).to_bytes(4, "little") + text.encode() in start
+
+    weights = next((f"c[{key!r}]" for key in CONTAINERS if has(key)), "c")
+    if has("_modules"):
+        weights += ".state_dict()"
+    elif weights == "c":
+        weights = "{k: v for k, v in c.items() if torch.is_tensor(v) or type(v).__name__ == 'OrderedDict'}"
+    return UsageError(
+        f"{path}: contains a {name}, which can only be loaded by running code from the file; if you trust "
+        "the file, save only its weights: c = torch.load(FILE, weights_only=False); "
+        f"torch.save({weights}, 'weights.pt')"
+    )
 
 
 def file_in(folder: Path) -> Path:
