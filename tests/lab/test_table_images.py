@@ -3,6 +3,8 @@
 import pytest
 from PIL import Image
 
+from stopgrad.data.sources import DataSettings, load_all
+from stopgrad.data.splits.partition import SPLIT_NAMES
 from stopgrad.errors import UsageError
 from stopgrad.lab.ledger.comparison import Comparison
 from stopgrad.lab.ledger.scale import named
@@ -40,7 +42,10 @@ def test_the_table_finds_the_true_classes(folders, tmp_path, store):
 def test_the_claims_refuse_what_they_would_misread(folders, tmp_path):
     asked = write(tmp_path, folders)
     with pytest.raises(UsageError, match=f"would take {MISREAD[folders]} for classes"):
-        asked.found()
+        asked.found(own_splits=False)
+    if "test" in folders:
+        assert " 2 classes" in asked.found().images
+        return
     with pytest.raises(UsageError, match="for classes"):
         asked.changed({"data": {"layout": "auto", "exclude": []}}).found()
     assert asked.changed({"data": {"rules": 2}}).found().images
@@ -59,10 +64,39 @@ def test_the_claims_refuse_masks(folders, words, tmp_path):
         write(tmp_path, folders).found()
 
 
-@pytest.mark.parametrize(("folders", "warns"), [("a/train a/test b/train b/test", True), ("a b", False)])
-def test_the_claims_say_when_they_leave_the_splits_of_a_folder(folders, warns, tmp_path, capsys):
-    write(tmp_path, folders).found()
-    assert ("draw their own splits" in capsys.readouterr().err) == warns
+def splits_of(scale):
+    found = load_all(DataSettings(**scale.base("tian2021")["data"]))
+    return dict(zip(found.images.ids, (SPLIT_NAMES[split] for split in found.split), strict=True))
+
+
+def with_column(place, heading, cell):
+    rows = (f"{name}/{own}-{n}.png,{cell(n)}\n" for own, name in enumerate("ab") for n in range(10))
+    (place / "metadata.csv").write_text(f"file_name,{heading}\n" + "".join(rows))
+
+
+def test_the_claims_keep_the_groups_and_splits_of_a_folder(tmp_path):
+    splits = splits_of(write(tmp_path / "nested", "a/train a/test b/train b/test").found())
+    assert all((split == "test") == ("/test/" in name) for name, split in splits.items())
+    asked = write(tmp_path / "photos", "a b")
+    assert asked.found().base("tian2021")["data"]["rules"] == 2  # as the stored trials have
+    with_column(tmp_path / "photos", "patient", lambda n: f"P{n // 2}")
+    splits = splits_of(found := asked.found())
+    assert len({(int(name[-5]) // 2, split) for name, split in splits.items()}) == 5
+    found.check()
+    with_column(tmp_path / "photos", "split", lambda n: "test" if n < 2 else "train")
+    assert all((split == "test") == (name[-5] < "2") for name, split in splits_of(asked.found()).items())
+    with pytest.raises(UsageError, match="has changed"):
+        found.check()
+
+
+def test_trials_that_were_stored_without_the_groups_are_not_repeated(reproduce, ran, tmp_path):
+    write(tmp_path / "photos", "a b")
+    command = ("tian2021-tbl3", "--scale", "photographs", "--data-dir", "photos", "--seeds", "1")
+    reproduce(*command)
+    with_column(tmp_path / "photos", "patient", lambda n: f"P{n // 2}")
+    first, again = {trial.identity for trial in ran}, reproduce(*command)
+    assert first == {trial.identity for trial in ran}
+    assert "ignore the folder's own groups" in " ".join(again.err.split())
 
 
 @pytest.mark.parametrize(

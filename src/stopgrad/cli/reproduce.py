@@ -152,7 +152,8 @@ def reproduce(
     with display(not quiet):
         if there is not None and any(experiment.trains for experiment in chosen):
             found = there.found(download)
-            chosen = [_continued(e, found, results, seeds) for e in chosen]
+            drawn = found.with_drawn_splits()
+            chosen = [_continued(e, found, drawn, results, seeds) for e in chosen]
             check = found.check
         trials = runner.plan(chosen, seeds, quick)
         at_once = jobs or (1 if headlines else runner.usual_at_once(trials.values()))
@@ -248,14 +249,17 @@ def _table(
 
 
 def _continued(
-    experiment: "Experiment", scale: "Scale", store: "TrialStore", seeds: int | None
+    experiment: "Experiment", scale: "Scale", drawn: "Scale", store: "TrialStore", seeds: int | None
 ) -> "Experiment":
     """Return an experiment at a scale, or at an earlier version of it if the store has more trials there."""
     from stopgrad._utils.progress import warn
 
-    earlier = {"the earlier recipe, which differs from the authors' code": scale.unchecked()}
+    earlier = {
+        "splits that ignore the folder's own groups and splits, which can raise all accuracies": drawn,
+        "the earlier recipe, which differs from the authors' code": drawn.unchecked(),
+    }
     if not scale.changes and not scale.linear_changes:
-        earlier["the settings of version 0.3 and our linear probe"] = scale.former()
+        earlier["the settings of version 0.3 and our linear probe"] = drawn.former()
     chosen, difference = experiment.at(scale), None
     for words, version in earlier.items():
         fuller = store.fuller(chosen, experiment.at(version), seeds)

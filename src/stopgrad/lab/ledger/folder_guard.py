@@ -2,6 +2,8 @@
 
 from pathlib import Path
 
+import numpy as np
+
 from stopgrad._utils.progress import warn
 from stopgrad.data.finding.folder import LEFT_AS_MASKS
 from stopgrad.data.sources import AllImages, DataSettings, Survey, load_all
@@ -10,6 +12,15 @@ from stopgrad.errors import UsageError
 
 FEW_MASKS = 0.05
 """Below this share of the images, files that are named like masks may well be pictures: bottle_label.png."""
+
+
+def has_own_splits(today: DataSettings, claims: Survey) -> bool:
+    """Whether a folder has groups or splits that the claims would miss; `UsageError` for a wrong table."""
+    own, of_folders = load_all(today), load_all(today.but(labels="none"))
+    assert own.found is not None
+    assert of_folders.found is not None
+    by_table = not all(map(np.array_equal, own.found.rows.values(), of_folders.found.rows.values()))
+    return bool(by_table or own.partition.groups or set(own.partition.given) - set(claims.read["given"]))
 
 
 def check_reading(folder: Path, claims: Survey, rules: int) -> None:
@@ -38,8 +49,7 @@ def check_reading(folder: Path, claims: Survey, rules: int) -> None:
     if count:
         doubts.append(f"train on what looks like {masks}")
     if today.partition.groups or set(today.partition.given) - set(claims.read["given"]):
-        keeps = f"--set data.rules={settings.rules} keeps the folder's splits and groups"
-        doubts.append(f"draw their own splits, which can raise all accuracies; {keeps}")
+        doubts.append("draw their own splits here, as for the stored trials, which can raise all accuracies")
     for doubt in doubts:
         warn(f"--data-dir {folder}: the claims {doubt}")
 

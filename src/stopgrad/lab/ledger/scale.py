@@ -12,9 +12,10 @@ about ten minutes, and at ``features`` ten seconds. All but ``features`` use a G
 import hashlib
 import os
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from pydantic import ValidationError
 
@@ -25,14 +26,14 @@ from stopgrad.config.parse import merge
 from stopgrad.config.recipes import AS_PUBLISHED, for_data, recipe_on
 from stopgrad.data.finding.folder_index import index_folder
 from stopgrad.data.settings import DataSettings
-from stopgrad.data.sources import survey
+from stopgrad.data.sources import listed_once, load_all, survey
 from stopgrad.data.standard.archives import Official, locate
 from stopgrad.data.standard.cifar import CIFAR10, CIFAR100
 from stopgrad.data.standard.imagenet import ILSVRC, images_in
 from stopgrad.data.standard.stl10 import STL10
 from stopgrad.data.standard.tiny_imagenet import TINY_IMAGENET
 from stopgrad.errors import UsageError, unknown
-from stopgrad.lab.ledger.folder_guard import check_reading
+from stopgrad.lab.ledger.folder_guard import check_reading, has_own_splits
 from stopgrad.lab.ledger.protocols import BYOL, HALVAGAL, OF_PAPER, RAFT, RAFT_ASSUMED, ZHANG, Protocol
 
 FOLDER = "folder"
@@ -41,6 +42,9 @@ DIGEST = 12
 """Digits of the hash that tells folders of images apart."""
 SPLIT_RULES = 2
 """``data.rules`` of the claims' trials on folders, so that new trials have the parts of the stored ones."""
+OWN_SPLIT_RULES: Final = 5
+"""Those of the table of methods, and of the claims on a folder with groups or splits of its own. They stay
+when later rules come, so that stored trials stay valid."""
 
 
 @dataclass(frozen=True)
@@ -65,6 +69,7 @@ class Scale:
         replaces_arms: whether `Experiment.arms_at` can change the settings of an arm. In 0.3 it could not.
         as_published: whether long runs use the recipes of `AS_PUBLISHED`, see `unchecked`.
         linear_changes: the user's changes that ``protocols`` contain.
+        rules: ``data.rules`` of a folder, see `found`.
     """
 
     name: str
@@ -83,12 +88,13 @@ class Scale:
     replaces_arms: bool = True
     as_published: bool = True
     linear_changes: Mapping[str, Any] = field(default_factory=dict)
+    rules: int = SPLIT_RULES
 
     def base(self, paper: str, claim: str = "") -> dict[str, Any]:
         """Return the settings that all arms of a paper's experiments share, or those of one claim."""
         # workers may have another working directory
         place = None if self.dir is None else str(self.dir.expanduser().absolute())
-        rules = {"rules": SPLIT_RULES} if self.data == FOLDER else {}
+        rules = {"rules": self.rules} if self.data == FOLDER else {}
         base = {"data": {"name": self.data, "dir": place, **rules}, **COMMON}
         base = merge(base, self.bases.get(claim, self.bases[paper]))
         base = merge(base, self.corrections.get(paper, {}))
@@ -152,12 +158,13 @@ class Scale:
             raise UsageError(f"--set linear.{describe(error, Protocol)}") from None
         return replace(self, protocols=protocols, changes=changes, linear_changes=linear)
 
-    def found(self, download: bool = False, guarded: bool = True) -> "Scale":
+    def found(self, download: bool = False, guarded: bool = True, own_splits: bool = True) -> "Scale":
         """Return the scale with the data that lie in ``dir``; download the official archive if asked to.
 
         They are the official archive, or a folder with a subfolder of images for each class. ``images`` then
         says how many there are, and has a hash of their names and sizes. So the store does not mistake the
-        results of one folder for those of another.
+        results of one folder for those of another. With ``own_splits``, a folder that has groups or splits
+        which `SPLIT_RULES` would miss is read as `stopgrad pretrain` reads it.
 
         Raises:
             UsageError: if the data are missing, with the same message as from ``stopgrad pretrain``, if they
@@ -177,15 +184,30 @@ class Scale:
         surveyed = survey(settings)
         classes = surveyed.classes
         assert self.dir is not None
+        is_guarded = guarded and settings.name == FOLDER and not self._has_own_rules(settings)
+        with listed_once():
+            if is_guarded and own_splits and has_own_splits(today := self._today(), surveyed):
+                return replace(self, data=FOLDER, rules=OWN_SPLIT_RULES, images=described(today))
         if classes is None:
             raise without_classes(self.dir)
-        if guarded and settings.name == FOLDER and not self._has_own_rules(settings):
+        if is_guarded:
             check_reading(self.dir, surveyed, SPLIT_RULES)
         if self.data == ILSVRC and (settings.name, len(classes)) != (ILSVRC, self.classes):
             lack = f"{len(classes)} classes" if settings.name == ILSVRC else "no val/"
             warn(f"--data-dir {self.dir}: has {lack}, so accuracies do not compare with those on ImageNet")
         count, digest = listing(images_in(self.dir) if settings.name == ILSVRC else self.dir.expanduser())
         return replace(self, data=settings.name, images=f"{count} images, {len(classes)} classes, {digest}")
+
+    def with_drawn_splits(self) -> "Scale":
+        """Return a `found` scale without the folder's groups and splits, to complete stored trials."""
+        if self.rules != SPLIT_RULES:
+            with suppress(UsageError):  # then there are none
+                return replace(self, rules=SPLIT_RULES).found(guarded=False)
+        return self
+
+    def _today(self) -> DataSettings:
+        """Return the settings that read the folder with its own groups and splits."""
+        return DataSettings(name=FOLDER, dir=self.dir, rules=OWN_SPLIT_RULES)
 
     def _has_own_rules(self, usual: DataSettings) -> bool:
         """Return whether the user has named the rules for the folder, or a setting that brings later ones."""
@@ -202,7 +224,10 @@ class Scale:
 
     def check(self) -> None:
         """Raise `UsageError` if the folder has changed since `found`: later trials would get other splits."""
-        if self.folder and self.images and not self.images.endswith(listing(self.folder)[1]):
+        if not self.folder or not self.images:
+            return
+        now = listing(self.folder)[1] if self.rules == SPLIT_RULES else described(self._today())
+        if not self.images.endswith(now):
             raise self.has_changed()
 
     def has_changed(self) -> UsageError:
@@ -225,6 +250,21 @@ def listing(folder: Path, every: bool = True) -> tuple[int, str]:
     for path in paths:
         digest.update(f"{path}\0{os.path.getsize(folder / path)}\0".encode(errors="surrogateescape"))
     return len(paths), digest.hexdigest()[:DIGEST]
+
+
+def described(settings: DataSettings) -> str:
+    """Return `Trial.images`. The hash covers labels and splits too, which may come from a table."""
+    assert settings.dir is not None
+    with listed_once():
+        partition = load_all(settings).partition
+        _, files = listing(settings.dir.expanduser(), every=False)
+    if partition.classes is None:
+        raise without_classes(settings.dir)
+    digest = hashlib.sha256(repr((files, partition.classes)).encode())
+    for numbers in (partition.label, partition.split):
+        digest.update(numbers.astype("<i8").tobytes())
+    count = sum(len(rows) for rows in partition.used(None).values())
+    return f"{count} images, {len(partition.classes)} classes, {digest.hexdigest()[:DIGEST]}"
 
 
 def _lacks_validation(place: Path | None) -> bool:

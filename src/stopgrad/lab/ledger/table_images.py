@@ -1,19 +1,15 @@
 """The images of the table of methods. A folder is read as `stopgrad pretrain` reads it."""
 
-import hashlib
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any
 
 from stopgrad.config.parse import merge
-from stopgrad.data.sources import DataSettings, listed_once, load_all, survey
+from stopgrad.data.sources import DataSettings, survey
 from stopgrad.errors import UsageError
 from stopgrad.lab.ledger.comparison import Comparison
-from stopgrad.lab.ledger.scale import DIGEST, FOLDER, Scale, listing, without_classes
+from stopgrad.lab.ledger.scale import FOLDER, OWN_SPLIT_RULES, Scale, described
 from stopgrad.lab.ledger.store import TrialStore
-
-RULES = 5
-"""``data.rules`` of the table. It stays when later rules come, so that stored trials stay valid."""
 
 
 @dataclass(frozen=True)
@@ -38,11 +34,13 @@ class TableImages:
         of_claims = _as_for_claims(asked, download)
         if of_claims is not None and of_claims.images is None:
             return cls(of_claims, {})
-        scale = replace(asked, data=FOLDER, changes=merge({"data": {"rules": RULES}}, asked.changes))
-        scale = replace(scale, images=_described(_data_of(scale)))
+        scale = replace(
+            asked, data=FOLDER, changes=merge({"data": {"rules": OWN_SPLIT_RULES}}, asked.changes)
+        )
+        scale = replace(scale, images=described(_data_of(scale)))
         if of_claims is not None and _progress(of_claims, store) > _progress(scale, store):
             with suppress(UsageError):  # where they misread the folder, the table starts anew
-                scale = asked.found()
+                scale = asked.found(own_splits=False)
         settings = Comparison.on(scale).settings
         found = survey(settings.data)
         # the supervised reference trains on these alone
@@ -59,7 +57,7 @@ class TableImages:
         """Raise `UsageError` if the folder has changed, since later trials would get other splits."""
         if "rules" not in self.scale.changes.get("data", {}):
             self.scale.check()
-        elif _described(_data_of(self.scale)) != self.scale.images:
+        elif described(_data_of(self.scale)) != self.scale.images:
             raise self.scale.has_changed()
 
 
@@ -82,18 +80,3 @@ def _progress(scale: Scale, store: TrialStore) -> tuple[int, int]:
 
 def _data_of(scale: Scale) -> DataSettings:
     return Comparison.on(scale).settings.data
-
-
-def _described(settings: DataSettings) -> str:
-    """Return `Trial.images`. The hash covers labels and splits too, which may come from a table."""
-    assert settings.dir is not None
-    with listed_once():
-        partition = load_all(settings).partition
-        _, files = listing(settings.dir, every=False)
-    if partition.classes is None:
-        raise without_classes(settings.dir)
-    digest = hashlib.sha256(repr((files, partition.classes)).encode())
-    for numbers in (partition.label, partition.split):
-        digest.update(numbers.astype("<i8").tobytes())
-    count = sum(len(rows) for rows in partition.used(None).values())
-    return f"{count} images, {len(partition.classes)} classes, {digest.hexdigest()[:DIGEST]}"

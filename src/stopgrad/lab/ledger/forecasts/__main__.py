@@ -26,7 +26,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("--store", type=Path, default=STORE, help="folder of finished trials")
     given = parser.parse_args(arguments)
     try:
-        images, store = named("features", given.data_dir).found().images, TrialStore(given.store)
+        images, store = (
+            named("features", given.data_dir).found(own_splits=False).images,
+            TrialStore(given.store),
+        )
         if store.images_of_features not in (None, images):
             raise UsageError(f"--store: '{given.store}' has trials on other images; name another folder")
         for model, family in product(CHANGES, DRAWS):
