@@ -258,25 +258,38 @@ def test_an_output_with_more_or_other_images_is_kept(out, data, run, embed, capl
     embed(out, layer="z")
     embed(out)  # the same images
     old = Path(out).read_bytes()
-    assert sg.embed(run, out, data, part="train")["backup"] == f"{out}.bak"
+    assert sg.embed(run, out, data, part=None if data else "train")["backup"] == f"{out}.bak"
     assert f"({10 if data else 20} of 20); it is kept as {out}.bak" in caplog.text
     assert Path(f"{out}.bak").read_bytes() == old
     os.replace(f"{out}.bak", out)
     assert embed(out) == 0
 
 
-@pytest.mark.parametrize("data", [None, "folder:photos", "webdataset:shards"])
-def test_one_part_is_named_and_all_can_be_chosen(data, run, embedding, monkeypatch, caplog):
-    monkeypatch.setattr(compute, "batch_size", lambda _: 256)
+@pytest.mark.parametrize("data", ["photos", "folder:photos", "webdataset:shards"])
+def test_all_images_are_embedded_and_no_split_is_invented(data, run, embedding, photos):
     os.mkdir("shards")
     with tarfile.open("shards/0.tar", "w") as shard:
         shard.add("photos")
-    one = sg.embed(run, "test.npz", data)
-    assert (f"the test part ({one['images']} of 20)" in caplog.text) == bool(data)
+    assert sg.embed(run, "all.npz", data)["images"] == 20
+    assert set(embedding(Path("all.npz"))["splits"]) == {""}
+    with pytest.raises(UsageError, match="has no such split"):
+        sg.embed(run, "test.npz", data, part="test")
+
+
+def test_given_splits_are_written_and_can_be_chosen(run, embedding, photos):
+    (photos / "metadata.csv").write_text("file,split\na/04.bmp,test\nb/01.bmp,test\n")
+    sg.embed(run, "all.npz", "photos")
+    assert sorted(embedding(Path("all.npz"))["splits"]) == ["test"] * 2 + ["train"] * 18
+    assert sg.embed(run, data="photos", part="test").ids == ["a/04.bmp", "b/01.bmp"]
+
+
+def test_one_part_of_a_standard_data_set_is_named_and_all_can_be_chosen(run, embedding, monkeypatch):
+    monkeypatch.setattr(compute, "batch_size", lambda _: 256)
+    one = sg.embed(run, "test.npz")
     assert one["part"] == "test"
     assert "only the images of the test part" in one["notes"][-1]
-    count = sg.embed(run, "all.npz", data, part="all")["images"]
-    assert count == (20 if data else 64 + len(load_dataset(DataSettings()).val) + one["images"])
+    count = sg.embed(run, "all.npz", part="all")["images"]
+    assert count == 64 + len(load_dataset(DataSettings()).val) + one["images"]
     test, whole = embedding(Path("test.npz")), embedding(Path("all.npz"))
     rows = np.flatnonzero(whole["splits"] == "test")
     assert whole["ids"][rows].tolist() == test["ids"].tolist()

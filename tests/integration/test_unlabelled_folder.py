@@ -133,7 +133,7 @@ def test_trains_is_stopped_is_killed_resumes_and_embeds(
     assert "classes" not in file
 
     # each row is of the picture that it names: the run's own test part gives the same vectors by name
-    jobs.embed(run, tmp_path / "test.npz", device="cpu")
+    jobs.embed(run, tmp_path / "test.npz", part="test", device="cpu")
     own = np.load(tmp_path / "test.npz")
     assert own["ids"].tolist() == list(load_dataset(DataSettings(name=str(images))).test.ids)
     place = {name: i for i, name in enumerate(readable)}

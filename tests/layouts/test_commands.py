@@ -126,7 +126,7 @@ def test_all_commands_agree_on_ids_labels_and_splits(seed, run, adapt, tmp_path,
     agreed = stored(tmp_path / "a")
     assert agreed.keys() == truth.keys()
     assert all(agreed[name] == (label, split or agreed[name][1]) for name, (label, split) in truth.items())
-    assert agreed == stored(tmp_path / "b") == embedded(run, root, tmp_path)
+    assert agreed == stored(tmp_path / "b") == embedded(tmp_path / "a", root, tmp_path)
     tested = {name: label for name, (label, split) in agreed.items() if split == "test"}
     for shown in (Run(tmp_path / name).evaluation for name in "ab"):
         assert {name: shown.label_name(i) for i, name in enumerate(shown.ids)} == tested

@@ -195,7 +195,7 @@ def stop_embedding(name):
 def write_run(name, settings):
     settings = (adapt if "sources" in settings else train)(name, settings)
     results = Path(f"{name}-results")
-    sg.embed(name, results / "test.npz")
+    sg.embed(name, results / "test.npz", part="test")
     sg.embed(name, results / "images.npz", "images")
     sg.embed(name, results / "z.parquet", part="train", layer="z")
     (results / "probe.json").write_text(json.dumps(sg.probe(name)), encoding="utf-8")

@@ -175,7 +175,11 @@ def assert_encodes(name, encoder, *others):
 def test_a_run_and_its_export_give_their_own_vectors(commit, name, written_by, embedding, loaded_once):
     written_by(commit, *finished(name))
     files = {file: file.read_bytes() for file in Path(name).rglob("*") if file.is_file()}
-    asked = {"test.npz": {}, "z.parquet": {"part": "train", "layer": "z"}, "images.npz": {"data": "images"}}
+    asked = {
+        "test.npz": {"part": "test"},
+        "z.parquet": {"part": "train", "layer": "z"},
+        "images.npz": {"data": "images"},
+    }
     for file, arguments in asked.items():
         sg.embed(name, file, quiet=True, **arguments)
         now, then = embedding(Path(file)), embedding(Path(f"{name}-results", file))
@@ -227,7 +231,7 @@ def test_both_comparisons_find_a_lost_optimiser_state(written_by, quick, restore
 
 
 def assert_same_adaptation(run, name):
-    sg.embed(run, "now.npz", quiet=True)
+    sg.embed(run, "now.npz", part="test", quiet=True)
     with np.load("now.npz") as new, np.load(f"{name}-results/test.npz") as old:
         now, then = new["vectors"], old["vectors"]
     assert_same(now @ now.T, then @ then.T, name)  # the signs of the modes are arbitrary

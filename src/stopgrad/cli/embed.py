@@ -21,7 +21,7 @@ def embed(
     data_dir: DataDir = None,
     part: Annotated[
         Literal["train", "val", "test", "all"] | None,
-        typer.Option(help="Part of a named data set, or of the run's own images. Default: test."),
+        typer.Option(help="The split to embed. Default: all, but test of a standard data set or a stream."),
     ] = None,
     layer: Annotated[
         Literal["h", "z"],

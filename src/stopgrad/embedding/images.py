@@ -3,7 +3,7 @@
 import hashlib
 import logging
 import os
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Literal
 from uuid import UUID, uuid4
 
@@ -21,12 +21,11 @@ from stopgrad.data.sources import (
     DataSettings,
     Part,
     Skipped,
-    is_data_set,
     load_all,
     load_dataset,
 )
-from stopgrad.data.sources.objects import PYTHON, names_objects
-from stopgrad.data.splits.partition import PARTS, SPLIT_NAMES, Partition
+from stopgrad.data.sources.objects import PYTHON
+from stopgrad.data.splits.partition import PARTS, SPLIT_NAMES, Partition, split_by_row
 from stopgrad.data.thumbnails import small_jpegs
 from stopgrad.errors import UsageError, unknown
 from stopgrad.evaluation.vector_files import Rows
@@ -48,7 +47,10 @@ def is_listed(settings: DataSettings) -> bool:
 
 @dataclass(frozen=True, eq=False)
 class ImageSet:
-    """N images. ``split`` (N,) holds indices into `SPLIT_NAMES`. ``selection`` says which part they are."""
+    """N images. ``split`` (N,) holds indices into `SPLIT_NAMES`, or -1 for none.
+
+    ``selection`` says which part they are.
+    """
 
     part: Part
     classes: tuple[str, ...] | None
@@ -64,15 +66,15 @@ class ImageSet:
 
     @classmethod
     def find(cls, settings: DataSettings, named: bool, asked: PartName | None) -> "ImageSet":
-        """Find all images of a folder that the user has ``named``, or else one part of the data.
+        """Find the images of the run, or those that the user has ``named``.
 
-        If no part is ``asked`` for, it is the test part, with a warning for data that the user has named.
+        If no part is ``asked`` for, these are all of a folder, and the test part of a standard data set.
         """
-        usual: PartName = "all" if names_objects(settings) else "test"
+        usual: PartName = "all" if is_listed(settings) else "test"
         part = usual if asked is None else asked
         if part not in (*PARTS, "all"):
             raise unknown("part", part, [*PARTS, "all"])
-        if (named and not is_data_set(settings.name)) or (part == "all" and is_listed(settings)):
+        if part == "all" and is_listed(settings):
             return cls.of(load_all(settings))
         dataset = load_dataset(settings, in_memory=False)
         if part == "all":
@@ -84,6 +86,31 @@ class ImageSet:
         if named and asked is None:
             log.warning("%s: embedding %s", settings.name, which)
         return cls(images, dataset.classes, split, dataset.skipped, (*notes, f"these are {which}"), part)
+
+    @classmethod
+    def to_embed(cls, settings: DataSettings, named: bool, asked: PartName | None) -> "ImageSet":
+        """Do `find`, with only the splits that the user has given or the run has used."""
+        kept = settings.opened.splits
+        is_of_run = kept is not None or not named
+        if not is_listed(settings) or asked not in (None, "all", *(() if is_of_run else PARTS)):
+            return cls.find(settings, named, asked)
+        listed = load_all(settings)
+        images, found = cls.of(listed), listed.found
+        assert found is not None
+        rows = np.flatnonzero(listed.partition.split >= 0)
+        split = split_by_row(found.rows, len(found.store))[rows]
+        if not split.any():  # nobody has held any image out
+            split[:] = -1
+        if is_of_run:
+            is_used = np.ones(len(rows), bool) if kept is None else kept.split_in(found)[rows] >= 0
+            split = np.where(is_used, images.split, split)
+        if asked is None or asked == "all":
+            return replace(images, split=split)
+        if not len(own := np.flatnonzero(split == SPLIT_NAMES.index(asked))):
+            raise UsageError(f"--part {asked}: {settings.name} has no such split; remove --part to embed all")
+        return replace(
+            images, part=images.part.take(torch.from_numpy(own)), split=split[own], selection=asked
+        )
 
     @classmethod
     def of(cls, found: AllImages) -> "ImageSet":
@@ -148,7 +175,7 @@ class ImageSet:
             lambda i: self.name(kept[i]),
             labels,
             self.classes,
-            lambda i: SPLIT_NAMES[split[i]],
+            lambda i: SPLIT_NAMES[split[i]] if split[i] >= 0 else "",
             pictures,
             self.part.positions(kept),
         )

@@ -50,11 +50,12 @@ def embed(
     Args:
         run: a run folder, for the encoder that the run exported; or one of its checkpoints.
         out: an .npz or .parquet file, or its URL in a bucket. After an error there is no partial file.
-        data: a folder or images in Python, which are all embedded, or a data set; by default the run's data.
+        data: a folder, images in Python or a data set; by default the run's data.
         data_dir: folder with the archive of a named data set.
         labels: a table of labels, as for `adapt`. Images without one get the label -1.
         model: the module of a run that has trained your own, see `load_encoder`.
-        part: which part of a named data set or of the run's data, or "all"; by default "test".
+        part: "train", "val", "test" or "all". The default is "all", but "test" for a standard data set or a
+            stream.
         layer: "h" for the encoder's features, "z" for the projections.
         device: "auto", "cpu", "cuda" or "mps".
         precision: "fp32", or "bf16", which is faster on some machines but keeps only about three digits.
@@ -87,7 +88,7 @@ def embed(
         fabric = connect(device, precision) if shared else None
         inputs = Inputs.open(run, data, device=device, model=model, precision=precision, fabric=fabric)
         with display(not quiet):
-            find = partial(ImageSet.find, inputs.settings, "name" in inputs.data, part)
+            find = partial(ImageSet.to_embed, inputs.settings, "name" in inputs.data, part)
             return embedding.run(inputs.loaded, find, path, fabric, str(run), options, thumbnails)
 
 
