@@ -172,7 +172,8 @@ def bucket(app, monkeypatch, tmp_path):
         "client_kwargs": {"verify": False},  # the server has no TLS, and certificates are slow to load
     }
     monkeypatch.setitem(fsspec.config.conf, "s3", options)
-    monkeypatch.setattr(retries, "PAUSES", (0, 0))
+    monkeypatch.setattr(retries, "ATTEMPTS", 3)
+    monkeypatch.setattr(retries, "FIRST_PAUSE", 0)
     monkeypatch.setattr("stopgrad.data.files.caches.downloads.SPARE", 0)
     monkeypatch.chdir(tmp_path)
     yield made

@@ -33,7 +33,8 @@ def error(kind="HttpError", **attributes):
     ],
 )
 def test_only_failures_that_may_pass_are_repeated(raised, kind, says, attempts, monkeypatch):
-    monkeypatch.setattr(retries, "PAUSES", (0, 0))
+    monkeypatch.setattr(retries, "ATTEMPTS", 3)
+    monkeypatch.setattr(retries, "FIRST_PAUSE", 0)
     request = Mock(side_effect=raised)
     with pytest.raises(ReadFailure, match=says) as caught:
         retries.retried("read", "a.png", request)

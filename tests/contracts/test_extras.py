@@ -127,7 +127,13 @@ def test_diagnostics_need_torch_alone(folder):
     new = json.loads((folder / "diagnostics.json").read_text())
     names = [n for n in new if not n.startswith("torch.") and n.split(".")[0] not in sys.stdlib_module_names]
     assert "stopgrad.diagnostics" in names
-    light = ("stopgrad.diagnostics", "stopgrad.migrations", "stopgrad._utils.shell", "stopgrad.version")
+    light = (
+        "stopgrad.diagnostics",
+        "stopgrad.migrations",
+        "stopgrad._utils.shell",
+        "stopgrad.version",
+        "lazy_loader",
+    )
     assert [n for n in names if n not in ("stopgrad", "stopgrad._utils") and not n.startswith(light)] == []
 
 

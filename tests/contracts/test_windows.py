@@ -66,8 +66,7 @@ def test_a_real_shell_gives_the_words_back(kind, program, start):
 
 
 def test_commands_are_quoted_for_the_nearest_shell(monkeypatch):
-    parents = [SimpleNamespace(name=name.__str__) for name in ("stopgrad.exe", "CMD.EXE", "pwsh.exe")]
-    monkeypatch.setattr(psutil.Process, "parents", lambda _: parents)
+    monkeypatch.setattr("shellingham.detect_shell", lambda: ("cmd", r"C:\Windows\cmd.exe"))
     monkeypatch.setattr(shell, "WINDOWS", True)
     monkeypatch.setattr(shell, "current", shell.current.__wrapped__)
     assert as_flags({"a": "$b"}) == '--set "a=$b"'
@@ -76,10 +75,11 @@ def test_commands_are_quoted_for_the_nearest_shell(monkeypatch):
 
 
 def test_a_system_that_does_not_name_processes_stops_nothing(monkeypatch):
-    def refuse(_):
+    def refuse(*_):
         raise OSError(22, "Invalid parameter")
 
     monkeypatch.setattr(psutil.Process, "parents", refuse)
+    monkeypatch.setattr("shellingham.detect_shell", refuse)
     monkeypatch.setattr(shell, "WINDOWS", True)
     monkeypatch.delenv("JUPYTERHUB_SERVICE_PREFIX", raising=False)
     assert shell.current.__wrapped__() == "powershell"

@@ -20,14 +20,12 @@ from rich.console import Console
 from rich.progress import (
     BarColumn,
     Progress,
-    ProgressColumn,
     SpinnerColumn,
-    Task,
     TaskID,
     TaskProgressColumn,
     TextColumn,
+    TimeRemainingColumn,
 )
-from rich.text import Text
 
 EVERY = 4.0
 """Seconds between two checks for a new phase. A shorter phase may get no log line."""
@@ -95,9 +93,10 @@ class Display:
             TextColumn("{task.description}"),
             BarColumn(bar_width=None),
             TaskProgressColumn(show_speed=False),
-            _Time(),
+            TimeRemainingColumn(compact=True, elapsed_when_finished=True),
             TextColumn("{task.fields[figures]}"),
             console=self.console,
+            speed_estimate_period=3600,  # a step may take longer than the usual 30 seconds
         )
 
     def __enter__(self) -> "Display":
@@ -118,7 +117,7 @@ class Display:
         now = Phase(self, title, total, done)
         self.phases.append(now)
         if self.live:
-            now.row = self._bars.add_task(title, total=total, completed=done, figures="", phase=now)
+            now.row = self._bars.add_task(title, total=total, completed=done, figures="")
         try:
             yield now
         finally:
@@ -153,19 +152,6 @@ class Display:
                 self.note(str(phase))
                 titles.add(phase.title)
                 last = now
-
-
-class _Time(ProgressColumn):
-    """Time left of a running phase, or time spent on a finished one."""
-
-    def render(self, task: Task) -> Text:
-        phase: Phase = task.fields["phase"]
-        if task.finished:
-            return Text(clock(task.finished_time or 0), style="progress.elapsed")
-        left = phase.seconds_left
-        if left is None:
-            return Text(clock(task.elapsed or 0), style="progress.elapsed")
-        return Text(f"{clock(left)} left", style="progress.remaining")
 
 
 _open: Display | None = None

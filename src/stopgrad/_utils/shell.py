@@ -14,9 +14,7 @@ from typing import Literal
 WINDOWS = sys.platform == "win32"
 Shell = Literal["posix", "cmd", "powershell", "pwsh"]
 """powershell is version 5, which comes with Windows. pwsh is version 7."""
-_PROGRAMS: dict[str, Shell] = {
-    "cmd.exe": "cmd", "powershell.exe": "powershell", "pwsh.exe": "pwsh", "bash.exe": "posix",
-}  # fmt: skip
+_OF_WINDOWS: dict[str, Shell] = {"cmd": "cmd", "powershell": "powershell", "pwsh": "pwsh"}
 
 
 @cache
@@ -24,12 +22,10 @@ def current() -> Shell:
     """Return the shell that started this program. On Windows it is PowerShell if none did."""
     if not WINDOWS:
         return "posix"
-    import psutil
+    from shellingham import detect_shell
 
-    with suppress(psutil.Error, OSError):
-        for parent in psutil.Process().parents():
-            if found := _PROGRAMS.get(parent.name().lower()):
-                return found
+    with suppress(OSError):
+        return _OF_WINDOWS.get(detect_shell()[0], "posix")
     return "powershell"
 
 

@@ -9,12 +9,12 @@ import io
 import logging
 import shutil
 from collections.abc import Iterable, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import numpy as np
-from filelock import FileLock
 
+from stopgrad._utils.locks import file_lock
 from stopgrad._utils.progress import phase
 from stopgrad.data.files.buckets.clients import Object
 from stopgrad.data.files.caches.file_checks import Ints
@@ -49,9 +49,8 @@ class VectorExport:
         with ExitStack() as stack:
             with _writing(self._out, advice=""):
                 folder.mkdir(parents=True, exist_ok=True)
-                waiting = phase(f"Waiting for another command that writes {self._out}", kept=False)
-                with waiting, suppress(NotImplementedError, OSError):  # some disks of clusters have no locks
-                    stack.enter_context(FileLock(folder / f".{name}.lock"))
+                with phase(f"Waiting for another command that writes {self._out}", kept=False):
+                    stack.enter_context(file_lock(folder / f".{name}.lock"))
                 for dots in (".", ".."):  # what a killed command was writing
                     for file in folder.glob(f"{dots}{glob.escape(name)}.[0-9]*.tmp*"):
                         file.unlink(missing_ok=True)

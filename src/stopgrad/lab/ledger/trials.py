@@ -8,8 +8,7 @@ from contextlib import contextmanager, nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from filelock import FileLock, Timeout
-
+from stopgrad._utils.locks import file_lock
 from stopgrad.diagnostics.diagnosis import COLLAPSES
 from stopgrad.errors import UsageError
 from stopgrad.lab.ledger.schema import Function, Result, Trial
@@ -170,15 +169,10 @@ def _kept_run(folder: Path) -> Iterator[None]:
     """While open, no other command may train in the folder."""
     if not folder.is_dir():
         raise UsageError(f"{folder}: this worker cannot see the folder; all nodes must share --store")
-    lock = FileLock(folder / ".trial.lock")
-    try:
-        lock.acquire(timeout=0)
-    except Timeout:
-        raise UsageError(f"{folder}: another command is running this trial; wait for its end") from None
-    try:
+    with file_lock(folder / ".trial.lock", seconds=0) as is_ours:
+        if not is_ours:
+            raise UsageError(f"{folder}: another command is running this trial; wait for its end")
         yield
-    finally:
-        lock.release()
 
 
 def _close_log() -> None:

@@ -7,14 +7,13 @@ import json
 import os
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Set
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from filelock import FileLock
-
 from stopgrad._utils.files import write_text
+from stopgrad._utils.locks import file_lock
 from stopgrad.errors import UsageError
 from stopgrad.labels.tracking.content import Fingerprint, Status
 from stopgrad.stored.answers import Entry
@@ -168,14 +167,9 @@ def folder_beside(table: Path) -> Path:
     return real.with_name(f".{real.name}.stopgrad")
 
 
-@contextmanager
-def locked(folder: Path) -> Iterator[None]:
-    """Context in which no other process of ours changes a table or its history."""
-    with ExitStack() as stack:
-        with suppress(NotImplementedError, OSError):  # some file systems of clusters have no locks
-            folder.mkdir(parents=True, exist_ok=True)
-            stack.enter_context(FileLock(folder / "lock"))
-        yield
+def locked(folder: Path) -> AbstractContextManager[bool]:
+    """Return a context in which no other process of ours changes a table or its history."""
+    return file_lock(folder / "lock")
 
 
 @contextmanager

@@ -3,17 +3,23 @@
 Messages name only the kind of a client's error. Its text may quote a header or an address with credentials.
 """
 
-import random
-import time
 from collections.abc import Callable
-from typing import TypeVar
+from typing import TypeGuard, TypeVar
+
+from tenacity import (
+    Retrying,
+    retry_if_exception,
+    stop_after_attempt,
+    stop_after_delay,
+    wait_random_exponential,
+)
 
 from stopgrad.errors import FileForbidden, FileGone, ReadFailure, UsageError
 
 Result = TypeVar("Result")
 
-PAUSES = (0.2, 1.0, 3.0, 8.0)
-"""Mean seconds before each further attempt."""
+ATTEMPTS, FIRST_PAUSE = 5, 0.6
+"""Each pause is random, up to three times the limit of the one before. The first limit is in seconds."""
 PATIENCE = 30.0
 """No attempt begins later than so many seconds after the first."""
 _OF_CREDENTIALS = ("Credential", "Token", "Profile", "Authentication", "SSO", "RefreshError")
@@ -32,17 +38,24 @@ def retried(verb: str, url: str, request: Callable[[], Result]) -> Result:
         FileForbidden: if the credentials are valid, but the object is denied or archived.
         ReadFailure: for any other failure.
     """
-    pauses, end = list(PAUSES), time.monotonic() + PATIENCE
-    while True:
-        try:
-            return request()
-        except (UsageError, MemoryError):
+    what = f"cannot {verb} {url}"
+    attempts = Retrying(
+        retry=retry_if_exception(lambda error: _is_of_client(error) and _failure(what, error)[1]),
+        stop=stop_after_attempt(ATTEMPTS) | stop_after_delay(PATIENCE),
+        wait=wait_random_exponential(FIRST_PAUSE, exp_base=3),
+        reraise=True,
+    )
+    try:
+        return attempts(request)
+    except Exception as error:  # each client has exceptions of its own
+        if not _is_of_client(error):
             raise
-        except Exception as error:  # each client has exceptions of its own
-            failure, may_pass = _failure(f"cannot {verb} {url}", error)
-        if not (may_pass and pauses and time.monotonic() < end):
-            raise failure
-        time.sleep(pauses.pop(0) * random.SystemRandom().uniform(0.5, 1.5))
+        failure = _failure(what, error)[0]
+    raise failure  # not within the block, which would chain the client's error
+
+
+def _is_of_client(error: BaseException) -> TypeGuard[Exception]:
+    return isinstance(error, Exception) and not isinstance(error, UsageError | MemoryError)
 
 
 def _failure(what: str, error: Exception) -> tuple[ReadFailure, bool]:

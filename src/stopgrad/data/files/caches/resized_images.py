@@ -15,14 +15,13 @@ import uuid
 import zlib
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
-from pathlib import Path
+from contextlib import suppress
 
 import numpy as np
 import torch
-from filelock import FileLock, Timeout
 
 from stopgrad._utils.files import whole_file
+from stopgrad._utils.locks import file_lock
 from stopgrad._utils.progress import phase
 from stopgrad._utils.resize import Fit
 from stopgrad.data.decoding.formats.raster import Pixels
@@ -101,7 +100,7 @@ class Shrunk:
                 left = {number: own for number, own in enumerate(chunks) if len(own)}
                 for patience in (0, PATIENCE):  # first what no other process is working on
                     for number, own in list(left.items()):
-                        with _turn(self.folder / f"{number}.lock", patience) as mine:
+                        with file_lock(self.folder / f"{number}.lock", patience) as mine:
                             if mine or patience:
                                 self._add(own, lambda rows: each(decode, rows))
                                 going.advance(len(left.pop(number)))
@@ -186,19 +185,3 @@ def _key(location: tuple[str, int] | None, reading: Reading) -> int:
 
 def _checksum(key: int, pixels: Pixels) -> bytes:
     return zlib.crc32(pixels.data, key & 0xFFFFFFFF).to_bytes(_SUM)
-
-
-@contextmanager
-def _turn(path: Path, patience: float) -> Iterator[bool]:
-    """Yield whether no other process holds this lock. Locks only save work, so all goes on without them."""
-    lock, free = FileLock(path), True
-    try:
-        lock.acquire(timeout=patience)
-    except Timeout:
-        free = False
-    except (OSError, NotImplementedError):  # some network file systems have no locks
-        pass
-    try:
-        yield free
-    finally:
-        lock.release()

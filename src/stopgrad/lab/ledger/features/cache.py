@@ -11,12 +11,12 @@ from functools import lru_cache
 from typing import NamedTuple
 
 import torch
-from filelock import FileLock
 from safetensors import SafetensorError
 from safetensors.torch import load, save
 from torch import Tensor
 
 from stopgrad._utils.files import whole_file
+from stopgrad._utils.locks import file_lock
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.files.caches.file_checks import cache_file
 from stopgrad.data.sources import ArrayPart, DataSettings, load_dataset
@@ -85,7 +85,7 @@ def _stored(data: DataSettings, views: Views, frozen: str, count: int) -> dict[s
     key = canonical([VERSION, listing(data.dir), str(data.dir.resolve()), given, frozen, count])
     file = cache_file("features", key).with_suffix(".safetensors")
     file.parent.mkdir(parents=True, exist_ok=True)
-    with FileLock(file.with_suffix(".lock")):
+    with file_lock(file.with_suffix(".lock")):
         with suppress(FileNotFoundError, SafetensorError):
             return load(file.read_bytes())
         computed = _computed(data, views, frozen, count)

@@ -1,0 +1,41 @@
+# The names of the package. __init__.py reads this file, and imports each name when it is first used.
+
+from .classifiers.estimators import Classifier as Classifier
+from .classifiers.estimators import Regressor as Regressor
+from .data.sources.objects import Images as Images
+from .diagnostics.monitor import Monitor as Monitor
+from .diagnostics.preflight import preflight as preflight
+from .diagnostics.unlabelled import quality as quality
+from .evaluation.online_probe import OnlineProbe as OnlineProbe
+from .explorer.serve import label as label
+from .jobs import adapt as adapt
+from .jobs import embed as embed
+from .jobs import export as export
+from .jobs import finetune as finetune
+from .jobs import load_encoder as load_encoder
+from .jobs import pretrain as pretrain
+from .jobs import probe as probe
+from .jobs import refit as refit
+from .jobs._adapter import Adapter as Adapter
+from .jobs.classifying.classify import classify as classify
+from .jobs.duplicates.duplicates import duplicates as duplicates
+from .jobs.labelling.suggest import suggest as suggest
+from .jobs.searching import search as search
+from .methods.distances import cosine as cosine
+from .methods.distances import euclidean as euclidean
+from .methods.distances import squared_l2 as squared_l2
+from .methods.losses import byol_loss as byol_loss
+from .methods.losses import byol_prime_loss as byol_prime_loss
+from .methods.losses import decomposed_loss as decomposed_loss
+from .methods.losses import isoloss as isoloss
+from .methods.losses import raft_loss as raft_loss
+from .methods.losses import sigreg_loss as sigreg_loss
+from .methods.method import Method as Method
+from .methods.predictors import DirectPred as DirectPred
+from .methods.predictors.fixed_point import PairMoments as PairMoments
+from .methods.predictors.fixed_point import solve as solve
+from .methods.target_modules import EmaTarget as EmaTarget
+from .postmortem.compare import compare as compare
+from .postmortem.diagnose import diagnose as diagnose
+
+__version__: str
