@@ -202,7 +202,28 @@ def test_a_table_with_the_classes_of_the_folders_keeps_their_groups(tmp_path, ta
     splits = read(tmp_path, labels=table("".join(f"{name},kind {name[0]}\n" for name in names)))[1]
     assert len({(name[:4], split) for name, split in splits.items()}) == 8
     other = table("".join(f"{name},{'xy'[i % 2]}\n" for i, name in enumerate(names)))
-    assert "data.group=folder" in read(tmp_path, labels=other)[2]
+    assert len({(name[:4], split) for name, split in read(tmp_path, labels=other)[1].items()}) == 8
+
+
+@pytest.mark.parametrize(
+    ("folder", "are_groups"), [("Patient_{}", True), ("case{}/left", True), ("x{}", False)]
+)
+def test_folders_of_patients_are_groups_and_no_classes(folder, are_groups, tmp_path, table):
+    write(tmp_path, *(names := [f"{folder.format(i // 4)}/{i}.jpg" for i in range(32)]))
+    assert any(read(tmp_path)[0].values()) != are_groups
+    assert all(read(tmp_path, layout="class")[0].values())
+    _, splits, notes = read(
+        tmp_path, labels=table("".join(f"{one},{'xy'[i % 2]}\n" for i, one in enumerate(names)))
+    )
+    assert (len({(name.split("/")[0], split) for name, split in splits.items()}) == 8) == are_groups
+    assert ("data.group=folder" in notes) != are_groups
+
+
+def test_a_column_called_group_takes_no_patient_apart(tmp_path, table):
+    fill(tmp_path, ".", count=32)
+    rows = "".join(f"{i:03}.jpg,{'ab'[i % 2]},visit {i % 4},P{i // 4}\n" for i in range(32))
+    splits = read(tmp_path, labels=table(f"file,label,group,patient\n{rows}"))[1]
+    assert len({(int(name[:3]) // 4, split) for name, split in splits.items()}) == 8
 
 
 @pytest.mark.parametrize(

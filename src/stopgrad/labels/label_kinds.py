@@ -1,4 +1,4 @@
-"""Recognise labels that are no classes: measurements, and several labels in one cell."""
+"""Recognise labels that are no classes: measurements, names of single images, and several in one cell."""
 
 import math
 import re
@@ -11,6 +11,8 @@ from stopgrad.errors import UsageError
 
 MOST_GRADES = 10
 """So few different numbers that repeat are classes, such as the grades 0, 0.5 and 1."""
+MOST_SINGLES = 50
+"""Up to so many labels may all differ, since they may be a first example of each class."""
 _NUMBER = re.compile(
     r"[$€£]? ?(?P<number>[-+−]?[.,]?\d(?:[\d.,]|[ '’](?=\d{3}))*(?:[eE][-+]?\d+)?) ?"
     r"(?P<unit>[%$€£]|°?[^\W\d_]{0,6}(?:/\w{1,3})?)"
@@ -33,6 +35,17 @@ _OF_MEASUREMENTS = {
     "weight", "mass", "volume", "price", "yield", "value", "angle", "percent", "days", "months", "years",
 }  # fmt: skip
 _LIST = re.compile(r"""(?:\{["']choices["']: ?)?\[(.*)\]\}?""")
+
+
+def check_repeats(labels: Collection[str], images: int) -> None:
+    """Raise `UsageError` if nearly all labels differ, and they are many, or are those of most ``images``."""
+    singles = [label for label, count in Counter(labels).items() if count == 1]
+    if len(singles) > max(0.8 * len(labels), min(MOST_SINGLES, max(MOST_GRADES, images // 2))):
+        raise UsageError(
+            f"{len(singles):,} of {len(labels):,} labels occur only once ({some(singles)}), so they name "
+            "images and not classes; choose another column with --set data.label=COLUMN, or for subfolders "
+            "add --set data.layout=flat; if they are classes, add --set data.label_kind=classes"
+        )
 
 
 def are_many_numbers(cells: Collection[str]) -> bool:

@@ -44,9 +44,7 @@ class ImageFolders:
 
 def with_labels(found: Found, folder: ImageFolders, settings: DataSettings) -> Found:
     """Attach labels, groups, splits and batches; `UsageError` if the table or the settings do not fit."""
-    if settings.options.tools and settings.layout == "auto" and any(map(is_table, folder.index.tables)):
-        # EcoTaxa's folders are samples, or categories that may only be predicted
-        folder = replace(folder, layout=replace(folder.layout, label={}, class_notes=[]))
+    folder = replace(folder, layout=_without_false_classes(folder, settings))
     store, layout, rows = found.store, folder.layout, found.rows["train"].tolist()
 
     def column(of_folder: Mapping[Folder, str]) -> Column:
@@ -69,6 +67,18 @@ def with_labels(found: Found, folder: ImageFolders, settings: DataSettings) -> F
     return replace(labelled, batches=_batches(found, folder, table, settings))
 
 
+def _without_false_classes(folder: ImageFolders, settings: DataSettings) -> Layout:
+    """Return the layout, but without guessed classes that no person has chosen."""
+    layout, kept = folder.layout, settings.opened.splits
+    if not settings.options.tools or settings.layout != "auto":
+        return layout
+    if any(map(is_table, folder.index.tables)):  # EcoTaxa's folders are samples, or perhaps predictions
+        return replace(layout, label={}, class_notes=[])
+    if layout.as_groups is None or (kept and not set(layout.label.values()).isdisjoint(kept.labels)):
+        return layout  # a run keeps its classes
+    return layout.as_groups
+
+
 def _table(found: Found, folder: ImageFolders, settings: DataSettings) -> LabelTable:
     """Match the rows of a table with the images: by content if that is recorded, and otherwise by name."""
     if folder.files and settings.labels not in (None, NONE):
@@ -87,7 +97,8 @@ def _by_name(found: Found, folder: ImageFolders, settings: DataSettings) -> Labe
 def _groups_of_folders(folder: ImageFolders, table: LabelTable, settings: DataSettings) -> dict[Folder, str]:
     if settings.group is not None:
         return {one: "/".join(one) for one in folder.members if one and settings.group == "folder"}
-    return {} if _overrules_layout(folder, table, settings) else folder.layout.group
+    is_dropped = not settings.options.tools and _overrules_layout(folder, table, settings)
+    return {} if is_dropped else folder.layout.group
 
 
 def _overrules_layout(folder: ImageFolders, table: LabelTable, settings: DataSettings) -> bool:
@@ -107,6 +118,7 @@ def _notes(store: Store, folder: ImageFolders, table: LabelTable, settings: Data
     notes = [] if has_labels else list(layout.class_notes)
     names = {*layout.label.values(), *layout.group.values()}
     has_groups = settings.group is not None or "group" in table.columns
+    has_groups |= bool(_groups_of_folders(folder, table, settings))
     if len(names) >= FEWEST_GROUPS and not has_groups and _overrules_layout(folder, table, settings):
         notes.append(
             f"the images of folders like {some([min(names)])}/ may be in several splits; for patients or "

@@ -43,6 +43,7 @@ class Layout:
     """The split, the class and the group of those folders that have one.
 
     ``notes`` are about the splits. ``class_notes`` matter only if the labels come from the folders.
+    If the classes are numbered like patients, ``as_groups`` is the layout in which they are groups.
     """
 
     split: dict[Folder, str] = field(default_factory=dict)
@@ -50,6 +51,7 @@ class Layout:
     group: dict[Folder, str] = field(default_factory=dict)
     notes: list[str] = field(default_factory=list)
     class_notes: list[str] = field(default_factory=list)
+    as_groups: "Layout | None" = None
 
 
 def stated_layout(tree: Tree, pattern: str) -> Layout:
@@ -370,13 +372,28 @@ def _note_doubts(tree: Tree, layout: Layout, folders: Iterable[Folder]) -> None:
 
 
 def _note_numbered(layout: Layout, places: Mapping[Folder, int], depths: Mapping[Folder, int]) -> None:
-    """Note classes such as patient1 and patient2."""
+    """Note classes such as plate1 and plate2, and give those such as patient1 their layout as groups."""
     kinds, first = {core(name) for name in layout.label.values()}, next(iter(places))
-    if len(kinds) == 1 and kinds.pop().removesuffix("id") in (*GROUPS, "p", "plate", "study", "series"):
+    kind = kinds.pop().removesuffix("id") if len(kinds) == 1 else None
+    shown, split = _shown([first[: places[first] + 1]]), {depths.get(first): "split"}
+    if kind in (*GROUPS, "p", "plate", "study", "series"):
         layout.class_notes.append(
-            f"folders like {_shown([first[: places[first] + 1]])} are read as classes; if each must stay in "
-            f"one split, {_setting({depths.get(first): 'split', places[first]: 'group'})}"
+            f"folders like {shown} are read as classes; if each must stay in one split, "
+            f"{_setting(split | {places[first]: 'group'})}"
         )
+    if kind in GROUPS and len(set(layout.label.values())) >= FEWEST_GROUPS:
+        note = (
+            f"folders like {shown} are groups, each kept in one split; if they are the classes, "
+            f"{_setting(split | {places[first]: 'class'})}"
+        )
+        below = []
+        if len(first) > places[first] + 1:
+            setting = _setting(split | {places[first]: "group", len(first) - 1: "class"})
+            below = [f"if folders like {_shown([first])} are classes, {setting}"]
+        groups = {
+            one: f"{layout.split.get(one, '')}/{name}".lstrip("/") for one, name in layout.label.items()
+        }
+        layout.as_groups = Layout(layout.split, {}, groups, class_notes=[note, *below])
 
 
 def _note_beside_images(layout: Layout, folders: Collection[Folder]) -> None:

@@ -227,11 +227,18 @@ class _RoleSearch(Columns):
         usual = self.free(role) + [at for at in typed if at not in (*self.free(role), *self.places.values())]
         if typed:
             usual.sort(key=lambda at: (self.keys[at] not in (role, f"{role}s"), at not in typed))
+        if role == "group" and self.settings.options.tools and len(usual) > 1 and self._divides(*usual[:2]):
+            usual[:2] = usual[1::-1]
         if role not in self.places and usual:
             self.places[role] = usual[0]
             if len(usual) > 1:
                 first, second = (self.titles[at] for at in usual[:2])
                 self.notes.append(f"{role}s are from '{first}', not '{second}' (see data.{role})")
+
+    def _divides(self, group: int, other: int) -> bool:
+        """Whether a column called "group", such as before and after, takes apart the patients of another."""
+        pairs = {(row[other], row[group]) for row in self.rows if row[other]}
+        return self.keys[group].startswith("group") and len(pairs) > len(dict(pairs))
 
     def check_origin(self) -> None:
         """Refuse labels that nobody has named, if they may be a model's or were imported into a tool."""
