@@ -53,6 +53,7 @@ MIGRATIONS = {
     **dict.fromkeys(("checkpoints", "exports", "metrics", "settings"), "stored"),
     "vectors": "embedding",
     "outputs": "jobs",
+    "finetuning": "jobs",
     "trials": "lab",
     "paths": "runs",
 }

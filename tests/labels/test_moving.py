@@ -14,7 +14,6 @@ from stopgrad.classifiers.labels import CHOSEN, Entry
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.data.sources.objects import as_data
 from stopgrad.errors import UsageError
-from stopgrad.jobs.finetuning.delivery import deliver
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling._new_run import NewRun
@@ -183,7 +182,7 @@ def test_the_same_classifier_from_another_folder_is_not_kept_twice(project):
     sg.classify(f"old/{RUN}", quiet=True)
     os.rename("old", "new")
     sg.classify(f"new/{RUN}", quiet=True)
-    assert [file.name for file in Path("new", RUN).glob("classifier*")] == ["classifier.safetensors"]
+    assert [file.name for file in Path("new", RUN).glob("classifier*.*")] == ["classifier.safetensors"]
 
 
 def test_a_copy_whose_images_were_sorted_into_folders_is_still_its_own(project):
@@ -238,21 +237,6 @@ def test_the_table_that_the_page_adds_to_moves_or_is_asked_for(prepared):
     with pytest.raises(UsageError, match=r"adds to the labels in .*given\.csv.*--labels"):
         record_of("new/run")
     assert labels_of(record_of("new/run", labels="aside.csv")) == GIVEN | {"20.png": "a"}
-
-
-def test_a_delivered_teacher_and_its_small_network_both_move(project, prepared):
-    project()
-    with contextlib.chdir("old"):
-        answer(small := prepared("data", "small"), {"0.png": "c", "1.png": "d"}, "later.csv")
-        Path(RUN, "summary.json").write_text("{}", "utf-8")
-        (small / "summary.json").write_text('{"finetuned": {"delivered": "teacher"}}', "utf-8")
-        RunFolder(small).material.touch()
-        deliver(RunFolder(small), Path(RUN))
-        shutil.copy(Path(RUN, "prepared"), small)
-    shutil.copytree("old", "copy")
-    for run in ("copy/small", "copy/small/small-network"):
-        assert images_of(run) == Path("copy/data").resolve()
-        assert record_of(run).tables == [Path("copy/later.csv").resolve()]
 
 
 def test_a_resumed_run_finds_its_weights(project):

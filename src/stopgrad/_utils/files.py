@@ -4,6 +4,7 @@ import filecmp
 import json
 import math
 import os
+import re
 import secrets
 import shutil
 import sys
@@ -106,6 +107,36 @@ def link_if_equal(original: Path, copy: Path) -> None:
             os.link(original, link)
             replace_file(link, copy)
     link.unlink(missing_ok=True)
+
+
+def link_or_copy(original: Path, copy: Path) -> None:
+    """Give a file a second name, in one step. A file system without hard links gets a copy."""
+    if not (copy.is_file() and copy.samefile(original)):
+        copy.parent.mkdir(parents=True, exist_ok=True)
+        link = new_name(copy.parent, ".link-")
+        try:
+            os.link(original, link)
+        except OSError:
+            shutil.copy2(original, link)
+        replace_file(link, copy)
+
+
+def remove_leftovers(folder: Path) -> None:
+    """Delete the temporary files and folders that a killed command has left below a folder."""
+    for path in list(folder.rglob(".*")):
+        writer = re.fullmatch(r"\..+\.(\d+)\.tmp(\.\w+)?", path.name)
+        if re.fullmatch(r"\.(export|link)-[0-9a-f]{12}", path.name) or (
+            writer and not _is_running(writer[1])
+        ):
+            shutil.rmtree(path, ignore_errors=True)
+            with suppress(OSError):
+                path.unlink()
+
+
+def _is_running(pid: str) -> bool:
+    import psutil
+
+    return bool(psutil.pid_exists(int(pid)))
 
 
 def write_text(path: Path, text: str) -> None:

@@ -4,27 +4,24 @@ Shapes: N images of the folder.
 """
 
 import copy
-import json
 from dataclasses import dataclass, replace
-from pathlib import Path
 
 import numpy as np
 import torch
 from torch import Tensor
 
-from stopgrad._utils.files import json_lines, write_text
 from stopgrad.classifiers.labels import RANDOM
 from stopgrad.data.assemble import grouped
 from stopgrad.data.sources import AllImages, DataSettings
 from stopgrad.data.splits.holdout import TEST, TRAIN, VAL
 from stopgrad.data.splits.splits_file import Kept
 from stopgrad.errors import UsageError
-from stopgrad.labels.record.folder import without_columns
+from stopgrad.labels.record.derived import pass_labels_on, tested_by
 from stopgrad.labels.record.known import KnownLabels
 from stopgrad.labels.record.record import Record
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.runs.seen_labels import recognised, with_their_groups
-from stopgrad.stored.run import Run
+from stopgrad.stored.run import Run, RunFolder
 
 
 @dataclass(frozen=True, eq=False)
@@ -82,21 +79,10 @@ class LateLabels:
             )
         return rows
 
-    def save(self, file: Path) -> DataSettings:
-        """Write labels, groups and the test part as a table, and return the settings that read it."""
-        names = [*(self.found.classes or ()), ""]
-        columns = {"id": self.found.images.ids, "label": [names[label] for label in self.labels.tolist()]}
-        if any(asked := self.known.labels.asked.tolist()):
-            columns["asked"] = asked
-        if self.held.any():
-            columns["split"] = ["test" if held else "" for held in self.held.tolist()]
-        if self.groups is not None:
-            columns["group"] = self.known.group_column()
-        if (heading := self.record.settings.batch_column) and self.known.batches:
-            columns.setdefault(heading, [name or "" for name in self.known.batches])
-        rows = (dict(zip(columns, cells, strict=True)) for cells in zip(*columns.values(), strict=True))
-        write_text(file, "".join(json.dumps(row) + "\n" for row in rows))
-        return without_columns(self.record.settings).but(labels=str(file), label_kind="classes")
+    def pass_on(self, folder: RunFolder) -> DataSettings:
+        """Do `pass_labels_on` with the test part."""
+        tested = {self.record.ids[row] for row in torch.nonzero(self.held)[:, 0].tolist()}
+        return pass_labels_on(self.record, folder, tested)
 
 
 def _held_out(loaded: LoadedRun, record: Record, found: AllImages) -> Tensor:
@@ -107,9 +93,8 @@ def _held_out(loaded: LoadedRun, record: Record, found: AllImages) -> Tensor:
         return set() if kept is None else {kept.ids[at] for at in np.flatnonzero(np.isin(kept.split, parts))}
 
     tested = set()
-    if run.folder.label_table.is_file():  # unlike the splits, it also has the test images without a label
-        rows, _ = json_lines(run.folder.label_table.read_text(encoding="utf-8"))
-        tested = {row["id"] for row in rows if row.get("split") == "test"}
+    if run.folder.label_table.is_file():
+        tested = tested_by(run.folder)
     elif kept is not None and (run.summary.get("knn") is not None or "test" in kept.given):
         tested = were_in(TEST)
     where = loaded, record.settings, found.images

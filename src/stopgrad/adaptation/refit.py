@@ -3,12 +3,13 @@
 Shapes: N images, K width of the vectors.
 """
 
+import glob
 import logging
 import math
 import os
 import shutil
 import time
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -35,7 +36,6 @@ from stopgrad.evaluation.probes import ACCURACIES, NOT_FEW, Probed, figures_of
 from stopgrad.evaluation.published import Prepared
 from stopgrad.evaluation.vector_files import rows_at_once
 from stopgrad.labels.objects.arrays import LabelsLike
-from stopgrad.labels.record.places import Places
 from stopgrad.labels.record.record import Record
 from stopgrad.networks.adapted import Adapted
 from stopgrad.runs.folder import run_logger
@@ -77,16 +77,24 @@ def check(folder: RunFolder, out: Path) -> None:
         raise UsageError(f"--out {out}: exists already; choose a new folder")
 
 
-def run(loaded: LoadedRun, data: DataSettings, labels: LabelsLike, out: Path) -> dict[str, Any]:
-    """Write the new run, whole or not at all, and return its summary. ``loaded.encoder`` gets its head."""
+def run(
+    loaded: LoadedRun, data: DataSettings, changed: Collection[str], labels: LabelsLike, out: Path
+) -> dict[str, Any]:
+    """Write the new run, whole or not at all, and return its summary. ``loaded.encoder`` gets its head.
+
+    ``changed`` are those of the settings ``data`` that the user has named.
+    """
     began = time.time()
     with phase("Reading the labels", kept=False):
-        late = LateLabels.read(loaded, _record(loaded, data, labels))
+        late = LateLabels.read(loaded, _record(loaded, data, changed, labels))
     # the vectors that only this command computes outlast a stop, since they may take long
     unfinished = out.resolve().with_name(f".{out.resolve().name}-vectors")
-    with whole_folder(out.resolve(), ".refit-") as place:
+    prefix = f".{out.resolve().name}-refit-"
+    for killed in out.resolve().parent.glob(glob.escape(prefix) + "[0-9a-f]" * 12):
+        shutil.rmtree(killed, ignore_errors=True)
+    with whole_folder(out.resolve(), prefix) as place:
         run_logger(folder := RunFolder(place))
-        stored = late.save(folder.label_table)
+        stored = late.pass_on(folder)
         dataset = load_dataset(stored.but(opened=data.opened), in_memory=False)
         vectors = FullVectors(loaded, late.found.images, into=[unfinished])
         vectors.recognise(None)
@@ -109,7 +117,7 @@ def run(loaded: LoadedRun, data: DataSettings, labels: LabelsLike, out: Path) ->
     return summary
 
 
-def _record(loaded: LoadedRun, data: DataSettings, labels: LabelsLike) -> Record:
+def _record(loaded: LoadedRun, data: DataSettings, changed: Collection[str], labels: LabelsLike) -> Record:
     """Open the labels of all images of a folder or an object, which are read whole."""
     is_folder = (place := folder_of(data)) is not None and place.is_dir()
     if not is_folder and not names_objects(data):
@@ -117,7 +125,7 @@ def _record(loaded: LoadedRun, data: DataSettings, labels: LabelsLike) -> Record
     whole = DataSettings(
         **data.model_dump(exclude={"fit", "image_size", "limit", "rules"}), opened=data.opened
     )
-    return Record.of_run(loaded, whole.following(None), labels)
+    return Record.of_run(loaded, whole.following(None), labels, changed=changed)
 
 
 @dataclass(frozen=True, eq=False)
@@ -270,7 +278,6 @@ def _save(refit: Refit, new: LoadedRun, dataset: Dataset) -> None:
     store_splits(folder, dataset, settings.data)
     write_settings(folder, settings)
     keep_inherited(folder, inherited(refit.old))
-    refit.late.record.remember_in(Places(folder.path, suffix=""))
     save_checkpoint(folder.checkpoint, content)
     if (cheap := CheapHead.read(old)) is not None:
         cheap.then(refit.change.float()).save(folder)

@@ -16,11 +16,13 @@ app = typer.Typer()
 @app.command()
 def refit(
     run: Annotated[Path, typer.Argument(help="Folder of a run of adapt or refit. It is not changed.")],
-    labels: Annotated[
-        str,
-        typer.Option(metavar="FILE", help="Table of labels. It may also give splits and groups."),
-    ],
     out: Annotated[Path, typer.Option(help="Where to write the result. A folder for the new run.")],
+    labels: Annotated[
+        str | None,
+        typer.Option(
+            metavar="FILE", help="Table of labels, perhaps with splits and groups. Default: the run's."
+        ),
+    ] = None,
     data: Annotated[str | None, typer.Option(help="The images to work on. Default: the run's.")] = None,
     sets: DataSets = None,
     device: Device = "auto",

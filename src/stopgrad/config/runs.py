@@ -18,10 +18,11 @@ def checkpoint_of(folder: RunFolder, file: Path | None = None) -> Checkpoint:
     the last checkpoint, but with the weights of an earlier encoder if that was exported.
 
     Raises:
-        UsageError: if there is no checkpoint, or if it is damaged.
+        UsageError: if there is no checkpoint, if it is damaged, or if a fine-tuning has not ended.
     """
     earlier = {"start": folder.start, "best": folder.best}
     if file is None:
+        folder.check_finished()
         file = earlier.get(Run(folder.path).summary.get("exported") or "", folder.checkpoint)
     if file not in earlier.values():
         return load_checkpoint(file)

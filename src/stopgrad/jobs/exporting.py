@@ -14,7 +14,7 @@ from stopgrad.data.finding.data_names import data_name, folder_of
 from stopgrad.data.sources import DataSettings, load_all
 from stopgrad.errors import ReadFailure, UsageError
 from stopgrad.exports import Format, export_encoder, sample_files
-from stopgrad.jobs.inputs import Inputs, job
+from stopgrad.jobs.inputs import Inputs, data_settings, job
 from stopgrad.networks.adapted import ADAPTED
 from stopgrad.report.answer import student_command
 from stopgrad.stored.checkpoint import weights_file
@@ -96,7 +96,7 @@ def _example_files(inputs: Inputs) -> list[Place]:
         if folder is None or not is_folder(folder):
             raise UsageError(f"--data {data}: not a folder of images")
         with display(False):
-            return sample_files(load_all(inputs.settings).images)
+            return sample_files(load_all(data_settings(inputs.loaded, inputs.data)).images)
     except UsageError as error:
         of_machine = isinstance(error, ReadFailure) and not isinstance(error, FileForbidden)
         if data is not None or (of_machine and isinstance(folder, Path)):

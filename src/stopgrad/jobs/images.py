@@ -42,7 +42,7 @@ class ImageSource:
     def find(cls, inputs: Inputs) -> "ImageSource":
         """Find the images, by default the run's, with the labels and splits of a training."""
         with _finding(inputs) as settings:
-            images = ImageSet.find(settings, named=True, asked="all")
+            images = ImageSet.find(inputs.with_present_labels(settings), named=True, asked="all")
         if images.partition is not None:
             images = replace(images, notes=images.partition.reading_notes)
         return cls(inputs, settings, images, are_own(inputs.loaded, settings))
@@ -52,7 +52,7 @@ class ImageSource:
         """Do `find`, and open the record of the images' labels. No table has shaped ``images`` here."""
         inputs = inputs.with_labels_apart()
         with _finding(inputs) as settings:
-            record = Record.of_run(inputs.loaded, settings, inputs.labels, writing)
+            record = Record.of_run(inputs.loaded, settings, inputs.labels, writing, inputs.data)
         return cls(inputs, record.settings, record.images, record.own), record
 
     @classmethod

@@ -11,14 +11,18 @@ from torch import nn
 
 from stopgrad._utils.caller import state_kept
 from stopgrad._utils.paths import names_checked
-from stopgrad._utils.progress import display
+from stopgrad._utils.progress import display, warn
 from stopgrad.config import flags
 from stopgrad.config.auto import Precision
 from stopgrad.config.parse import merge
-from stopgrad.data.finding.data_names import data_name
+from stopgrad.data.finding.data_names import data_name, folder_of
 from stopgrad.data.sources import DataSettings
 from stopgrad.data.sources.objects import ImagesLike, as_data, is_settings, labels_in_order
+from stopgrad.errors import UsageError, first_line
 from stopgrad.labels.objects.arrays import LabelsLike
+from stopgrad.labels.record.defaults import is_copy
+from stopgrad.labels.record.derived import with_present_labels
+from stopgrad.labels.record.record import Record
 from stopgrad.networks._given import template_of
 from stopgrad.runs.fabric import Fabric
 from stopgrad.runs.images import run_data, with_changes
@@ -82,8 +86,20 @@ class Inputs:
 
     @property
     def settings(self) -> DataSettings:
-        """The `data_settings` of the images."""
-        return data_settings(self.loaded, self.data)
+        """The `data_settings` of the images, with their present labels."""
+        return self.with_present_labels(data_settings(self.loaded, self.data))
+
+    def with_present_labels(self, settings: DataSettings) -> DataSettings:
+        """Return settings that read a derived run's labels as `classify` does, in place of its copy."""
+        if not is_copy(settings.labels) or "labels" in self.data or not isinstance(folder_of(settings), Path):
+            return settings
+        whole = settings.but(image_size=None, limit=None)
+        try:
+            record = Record.of_run(self.loaded, whole, changed=self.data)
+            return with_present_labels(record, self.loaded.folder, settings)
+        except (UsageError, OSError) as error:
+            warn(f"{self.run} uses the labels that it was made with: {first_line(error)}")
+            return settings
 
     @property
     def has_objects(self) -> bool:

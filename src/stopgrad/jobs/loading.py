@@ -37,6 +37,7 @@ def load_encoder(path: str | Path, *, model: nn.Module | None = None) -> Pretrai
         read = read_encoder(path, module)
         refuse_unused(module, read.settings.name, path)
         return read
+    RunFolder(path).check_finished()
     if not RunFolder(path).config.is_file():
         raise UsageError(
             f"{path}: no run and no exported encoder here; give the folder that you chose with --out"

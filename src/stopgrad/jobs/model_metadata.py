@@ -3,6 +3,7 @@
 import hashlib
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
+from pathlib import Path
 from typing import Any
 
 from stopgrad.classifiers.earlier import group_hashes
@@ -89,5 +90,5 @@ class ModelMetadata:
 
 def table_digest(source: ImageSource) -> str | None:
     """Return the SHA-256 of the run's own table of labels, if any. Unlike a date, it survives a copy."""
-    table = Places(source.loaded.folder.path, suffix="").last
-    return None if table is None else hashlib.sha256(table.read_bytes()).hexdigest()
+    table = Places(source.loaded.folder.path, suffix="").current
+    return hashlib.sha256(table.read_bytes()).hexdigest() if isinstance(table, Path) else None

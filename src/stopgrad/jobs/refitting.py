@@ -10,7 +10,7 @@ from stopgrad.data.sources import (
     listed_once,
 )
 from stopgrad.jobs import new_runs
-from stopgrad.jobs.inputs import Data, Inputs, job
+from stopgrad.jobs.inputs import Data, Inputs, data_settings, job
 from stopgrad.labels.objects.arrays import LabelsLike
 from stopgrad.report.notebook import Summary
 from stopgrad.stored.run import RunFolder
@@ -34,7 +34,7 @@ def refit(
 
     Args:
         run: a run of `adapt` or `refit`. It is not changed.
-        labels: a table, an array, a mapping or a DataFrame, as for `classify`. They replace the run's.
+        labels: a table, an array, a mapping or a DataFrame, as for `classify`. None for the run's.
         out: folder of the new run.
         data: the folder of the images, or a mapping with fields of `DataSettings`; by default the run's.
         device: "auto", "cpu", "cuda" or "mps".
@@ -53,8 +53,9 @@ def refit(
     local_output(out)
     refitting.check(old := RunFolder.existing(Path(run)), Path(out))
     with display(not quiet), listed_once():
-        inputs = Inputs.open(old.path, data, labels, device)
-        summary = refitting.run(inputs.loaded, inputs.settings, inputs.labels, Path(out))
+        inputs = Inputs.open(old.path, data, labels, device).with_labels_apart()
+        settings = data_settings(inputs.loaded, inputs.data)
+        summary = refitting.run(inputs.loaded, settings, inputs.data, inputs.labels, Path(out))
         with phase("Writing the report"):
             new_runs.write_report(RunFolder(Path(out)))
     return Summary(summary)

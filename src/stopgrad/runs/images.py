@@ -11,6 +11,7 @@ from pydantic import ValidationError
 from stopgrad._utils.progress import display, warn
 from stopgrad._utils.resize import Fit
 from stopgrad.config import messages
+from stopgrad.data.decoding.formats.dicom import GROUP_TAGS
 from stopgrad.data.describe import describe, with_crop_notes
 from stopgrad.data.files.caches.space import tables_folder
 from stopgrad.data.files.storage import is_folder
@@ -108,6 +109,12 @@ def with_changes(settings: DataSettings, changes: Mapping[str, Any]) -> DataSett
         raise UsageError(f"data.{messages.describe(error, DataSettings)}") from None
 
 
+def without_columns(settings: DataSettings) -> DataSettings:
+    """Return settings that name no column of a table."""
+    named = settings.group_column is not None and settings.group not in GROUP_TAGS
+    return settings.but(image=None, label=None, group=None if named else settings.group)
+
+
 def run_data(
     folder: RunFolder,
     own: DataSettings,
@@ -124,9 +131,10 @@ def run_data(
     settings = moved(own, asked) if same else asked
     if folder_of(settings) is not None:
         settings = settings.cut_as(own)
-    for table in (folder.given_labels, folder.label_table):  # they move with the run
-        if same and table.is_file():
-            settings = settings.but(labels=str(table))
+    if same and folder.label_table.is_file():  # both tables move with the run
+        settings = without_columns(settings).but(labels=str(folder.label_table), label_kind="classes")
+    elif same and folder.given_labels.is_file():
+        settings = settings.but(labels=str(folder.given_labels))
     if has_given_labels(settings):
         settings = settings.but(labels=None)
     if same and asked is not own:  # images that the user names are read whole

@@ -84,6 +84,11 @@ def tell_newest(run: Path) -> None:
         warn(f"{run} was improved in stopgrad label; the newer run is {newer}")
 
 
+def are_related(run: Path, other: Path) -> bool:
+    """Whether two folders hold runs with the same root."""
+    return Lineage.of(run).root == Lineage.of(other).root
+
+
 def relatives(run: Path) -> list[Path]:
     """Return the other runs with the same root, in the folder of a run or inside these."""
     root, around = Lineage.of(run).root, _folder_around(run)

@@ -8,7 +8,7 @@ import numpy as np
 import torch
 from torch import Tensor, nn
 
-from stopgrad._utils.files import link_if_equal, to_json, whole_file, write_text
+from stopgrad._utils.files import link_if_equal, remove_leftovers, to_json, whole_file, write_text
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.batches import evaluation_batches
@@ -91,5 +91,6 @@ def write_summary(
         **RunSummary(run=str(folder.path), stopgrad=VERSION),
     }
     summary = SUMMARY.stamped(summary)
+    remove_leftovers(folder.path)
     write_text(folder.summary, to_json(summary, indent=2) + "\n")
     return summary

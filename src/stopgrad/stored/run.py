@@ -14,6 +14,7 @@ from numpy.typing import NDArray
 
 from stopgrad._utils.files import JsonObject, json_lines
 from stopgrad._utils.paths import local_input
+from stopgrad._utils.shell import quote
 from stopgrad.diagnostics.before_after import Change, changes_on_test, changes_on_validation, clear_losses
 from stopgrad.diagnostics.diagnosis import COLLAPSES, Diagnosis, Reading
 from stopgrad.diagnostics.doctor import examine, failure
@@ -92,11 +93,29 @@ class RunFolder:
         for place in (path, path.parent, path.parent.parent) if path.is_file() else (path,):
             if (folder := cls(place)).config.is_file():
                 return folder
+        cls(path).check_finished()
         raise UsageError(f"{path}: not a run folder (no config.yaml); name the folder that --out gave")
 
     def all_paths(self) -> list[Path]:
         """Return all files and folders that are named above, whether or not they exist."""
         return [self.path / one.name for one in vars(RunFolder).values() if isinstance(one, _Inside)]
+
+    @property
+    def is_being_finetuned(self) -> bool:
+        """Whether `finetune` has begun to write the folder, and has not ended."""
+        if self.summary.is_file():
+            return False
+        is_prepared = RunFolder(self.teacher_run).is_run() or self.label_table.is_file()
+        return self.material.is_file() or (is_prepared and not self.config.is_file())
+
+    def check_finished(self) -> None:
+        """Raise `UsageError` for an unfinished fine-tuning, whose network has not been tested."""
+        if self.is_being_finetuned:
+            how = f"stopgrad finetune {quote(str(self.path))} --resume"
+            raise UsageError(
+                f"{self.path}: its fine-tuning has not ended; if it was stopped, "
+                + (f"continue it: {how}" if self.config.is_file() else "repeat its command with --resume")
+            )
 
     def is_run(self) -> bool:
         """Whether the folder holds any of the main files of a run."""

@@ -1,6 +1,7 @@
 """Fit a classifier or a regression to labels, and save it in the run."""
 
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
@@ -24,7 +25,7 @@ from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inference import inference_for
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.model_files import FILE, SavedModel, encoder_digest
-from stopgrad.jobs.model_metadata import ModelMetadata
+from stopgrad.jobs.model_metadata import ModelMetadata, table_digest
 from stopgrad.labels.objects.arrays import is_in_memory
 from stopgrad.labels.record.known import KnownLabels
 
@@ -57,6 +58,9 @@ def from_labels(inputs: Inputs, outputs: OutputFiles, classifier: str | Path | N
             f"classify: labelled images were changed while it ran ({some(changed)}), and may no longer fit "
             "their labels; nothing was written, so run it again"
         )
+    if labels is not None and classifier in (None, NONE):
+        record.remember_given()
+        metadata = replace(metadata, run_table=table_digest(source))
     if added_to is not None:
         report_unchecked(added_to, inference, embedded, predictions)
     if classifier is not None or earlier.began_with_one(source, record):  # the run's classifier stays

@@ -1,93 +1,104 @@
 """What the folder of a finished fine-tuning holds: the small network, or its teacher if that is better.
 
-In the second case the new run is a copy of the teacher's, and the small network is a run inside it. So every
-command that is given the new run uses the better of the two.
+In the second case the run gets a copy of the teacher's encoder, and the small network is a run inside it. So
+every command that is given the new run uses the better of the two.
+
+A run is finished once it has its summary, which is written last. All steps before that can be repeated.
 """
 
-import os
 import shutil
-from contextlib import suppress
+import zlib
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
-from stopgrad._utils.files import to_json, write_text
+from stopgrad._utils.files import link_or_copy, remove_leftovers, to_json, whole_file, write_text
 from stopgrad.errors import UsageError
 from stopgrad.labels.record.places import Places
-from stopgrad.runs.whereabouts import links_for_copy
+from stopgrad.labels.record.sharing import back_up
+from stopgrad.runs.lineage import FILE as LINEAGE
+from stopgrad.runs.whereabouts import images_of, keep_images, links_for_copy
 from stopgrad.stored.run import Run, RunFolder
 
-LABELS = "finetune-labels.jsonl"
-"""The copy of labels that came from Python, or from a table that is not written."""
+_SPARE = ".teacher"
+"""The folder in an unfinished run that has the teacher's encoder, in case the teacher is deleted."""
+_ENCODER = (
+    "metrics", "splits", "rescues", "start", "evaluation", "labelled", "given_labels", "inherited_labels",
+    "neighbours", "cheap_head", "sheet", "exported",
+)  # fmt: skip
+_VECTORS = ("known_vectors", "cheap_vectors", "vectors")
+
+
+def checksum_of_run(run: Path) -> str | None:
+    """Return what tells a finished run from others; None if there is no such run."""
+    summary = RunFolder(run).summary
+    return str(zlib.crc32(summary.read_bytes())) if summary.is_file() else None
+
+
+def keep_teacher(folder: RunFolder, teacher: RunFolder) -> None:
+    """Put the teacher's encoder into a new run, until that is finished."""
+    if teacher.path != folder.teacher_run:
+        _copy_encoder(teacher, spare := RunFolder(folder.path / _SPARE))
+        _copy([teacher.summary], teacher, spare)
 
 
 def deliver(folder: RunFolder, teacher: Path) -> dict[str, Any]:
-    """Finish a run that has its summary, and return the summary of what it holds then."""
-    summary: dict[str, Any] = dict(Run(folder.path).summary)
-    if summary["finetuned"]["delivered"] == "teacher" and folder.material.exists():
-        summary = _put_teacher_first(folder, RunFolder(teacher), summary)
-    for run in (folder, RunFolder(folder.small_run)):
-        run.material.unlink(missing_ok=True)
-    return summary
+    """Finish a run whose training has ended, and return its summary."""
+    if not folder.summary.is_file():
+        _put_teacher_first(folder, teacher)
+    folder.material.unlink(missing_ok=True)
+    shutil.rmtree(folder.path / _SPARE, ignore_errors=True)
+    remove_leftovers(folder.path)
+    return dict(Run(folder.path).summary)
 
 
-def _put_teacher_first(folder: RunFolder, teacher: RunFolder, small: dict[str, Any]) -> dict[str, Any]:
-    place = folder.path.resolve()
-    staged = RunFolder(place.with_name(f".{place.name}-teacher"))
-    if staged.small_run.exists():
-        raise UsageError(f"{staged.path}: holds an earlier fine-tuning; move it away, and add --resume")
-    shutil.rmtree(staged.path, ignore_errors=True)
-    _copy_encoder(teacher, staged)
-    table, inner = Places(place, suffix="").last, RunFolder(folder.small_run)
-    if links := links_for_copy(teacher, place):
-        staged.places.write_bytes(links)
-    inner_links = links_for_copy(folder, inner.path)
-    summary = {**Run(teacher.path).summary, "run": str(folder.path), "finetuned": small["finetuned"]}
-    write_text(staged.summary, to_json(summary, indent=2) + "\n")
-    place.rename(staged.small_run)
-    try:
-        staged.path.rename(place)
-    except BaseException:
-        staged.small_run.rename(place)
-        raise
-    if inner_links:
-        write_text(inner.places, inner_links.decode())
-    write_text(inner.summary, to_json({**small, "run": str(inner.path)}, indent=2) + "\n")
-    if inner.teacher_run.exists():  # the run that was made for a folder of images, perhaps with labels by now
-        inner.teacher_run.rename(folder.teacher_run)
-    _pass_labels_on(table, inner, folder)
-    return summary
+def _put_teacher_first(folder: RunFolder, named: Path) -> None:
+    small = RunFolder(folder.small_run)
+    about = Run(small.path).summary["finetuned"]
+    places = (named, folder.teacher_run, Path(about["from"]), folder.path / _SPARE)
+    if (
+        place := next((one for one in places if checksum_of_run(one) == about["asked"]["RUN"]), None)
+    ) is None:
+        raise UsageError(f"--resume: {folder.path} needs its teacher, {about['from']}; name that run")
+    if not small.config.is_file():
+        _keep_network(folder, small)
+    _copy_encoder(teacher := RunFolder(place), folder)
+    _copy((getattr(teacher, name) for name in _VECTORS), teacher, folder)
+    if (images := images_of(small)) is not None and images.found and images.place.is_dir():
+        keep_images(folder, images.place)  # they may have moved since the teacher was made
+    summary = {**Run(teacher.path).summary, "run": str(folder.path), "finetuned": about}
+    write_text(folder.summary, to_json(summary, indent=2) + "\n")
 
 
-def _pass_labels_on(table: Path | None, small: RunFolder, new: RunFolder) -> None:
-    """Make the labels of the fine-tuning the default of the teacher's copy, which may have older ones."""
-    if table is None:
-        table = Path(shutil.copy2(small.label_table, new.path / LABELS))
-    else:
-        if table.parent == new.path.resolve():  # it has moved with the small network
-            table = small.path / table.name
-        Places(small.path, suffix="").remember(table, copied=True)
-    Places(new.path, suffix="").remember(table)
+def _keep_network(folder: RunFolder, small: RunFolder) -> None:
+    """Make the trained network a run of its own, with the same labels."""
+    if folder.tensorboard.is_dir():
+        folder.tensorboard.rename(small.tensorboard)
+    _copy([folder.log, folder.label_table, folder.path / LINEAGE], folder, small)
+    Places(folder.path, "").copy_to(inner := Places(small.path, ""))
+    back_up(inner)
+    _copy_encoder(folder, small)
 
 
 def _copy_encoder(old: RunFolder, new: RunFolder) -> None:
-    """Copy a run without its tables and classifiers. Weights never change, so they are linked."""
-    new.path.mkdir()
-    names = (
-        "config", "metrics", "splits", "rescues", "start", "evaluation", "labelled", "given_labels",
-        "inherited_labels", "label_table", "neighbours", "cheap_head", "sheet", "known_vectors",
-        "cheap_vectors", "vectors",
-    )  # fmt: skip
-    for name in names:
-        if (source := getattr(old, name)).exists():
-            (shutil.copytree if source.is_dir() else shutil.copy2)(source, getattr(new, name))
-    for source, target in ((old.checkpoint.parent, new.checkpoint.parent), (old.exported, new.exported)):
-        if source.is_dir():
-            shutil.copytree(source, target, copy_function=_link)
+    """Replace the encoder of a run, but not its labels. The settings come last."""
+    paths = [old.checkpoint.parent, *(getattr(old, name) for name in _ENCODER)]
+    for path in (new.path / path.name for path in paths):
+        if path.is_dir():
+            shutil.rmtree(path)
+        path.unlink(missing_ok=True)
+    _copy(paths, old, new)
+    if links := links_for_copy(old, new.path):
+        write_text(new.places, links.decode())
+    _copy([old.config], old, new)
 
 
-def _link(source: str, target: str) -> None:
-    if source.endswith(".safetensors"):
-        with suppress(OSError):
-            return os.link(source, target)
-    shutil.copy2(source, target)
-    return None
+def _copy(paths: Iterable[Path], old: RunFolder, new: RunFolder) -> None:
+    """Copy those files and folders of a run that exist. Weights never change, so they are linked."""
+    for file in (file for path in paths for file in (path, *path.rglob("*")) if file.is_file()):
+        target = new.path / file.relative_to(old.path)
+        if file.suffix == ".safetensors":
+            link_or_copy(file, target)
+        else:
+            with whole_file(target) as temporary:
+                shutil.copyfile(file, temporary)

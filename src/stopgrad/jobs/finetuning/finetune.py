@@ -1,6 +1,5 @@
 """`stopgrad finetune`: train a small network on a whole folder, from few labels."""
 
-import zlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
@@ -21,25 +20,28 @@ from stopgrad.data.sources import DataSettings, listed_once
 from stopgrad.errors import UsageError
 from stopgrad.jobs import new_runs
 from stopgrad.jobs.adapting import adapt
-from stopgrad.jobs.finetuning import preparing, teacher
-from stopgrad.jobs.finetuning.delivery import deliver
+from stopgrad.jobs.finetuning import data_options, preparing, teacher
+from stopgrad.jobs.finetuning.delivery import checksum_of_run, deliver
 from stopgrad.jobs.finetuning.folders import TrainingFolders, check_labels
 from stopgrad.jobs.finetuning.window import best_window
-from stopgrad.jobs.inputs import Data, Inputs, job
+from stopgrad.jobs.inputs import Data, Inputs, data_changes, job
 from stopgrad.labels.objects.arrays import LabelsLike
-from stopgrad.labels.record.places import are_own
+from stopgrad.labels.record.known import KnownLabels
 from stopgrad.labels.record.record import Record
+from stopgrad.migrations.finetuning import take_up_delivery
 from stopgrad.networks._given import template_of
 from stopgrad.report.notebook import PlanSummary, Summary
 from stopgrad.runs.build import DataFacts, build_learner
 from stopgrad.runs.fabric import Fabric
 from stopgrad.runs.folder import holds_run
+from stopgrad.runs.images import with_changes
 from stopgrad.runs.memory import freed_memory_kept
 from stopgrad.runs.processes import connect, launch, on_first, peers
 from stopgrad.runs.time_limit import TARGET, seconds_of
 from stopgrad.runs.whereabouts import write_settings
 from stopgrad.starting_weights import read_start
 from stopgrad.stored.run import Run, RunFolder
+from stopgrad.stored.summary import RunSummary
 from stopgrad.training.finetuning import run as training
 from stopgrad.training.finetuning.training_set import TrainingSet
 from stopgrad.training.pace import work_of
@@ -115,19 +117,26 @@ def finetune(
     )
     seconds = _seconds(time, "epochs" in changes)
     local_output(out)
-    resume = new_runs.resumes(resume, out)
     given = Path(run)
+    if resume and out is None and RunFolder(given).is_being_finetuned:
+        out = given
+    resume = new_runs.resumes(resume, out)
     folder = RunFolder(Path(out) if out is not None else Path(f"{given.resolve()}-finetuned"))
-    is_images = given.is_dir() and not RunFolder(given).is_run()
-    source = folder.teacher_run if is_images else _ended(given).path
+    if resume and not plan:
+        take_up_delivery(folder)
     is_new = plan or _is_new(folder, given, resume)
+    if is_new:
+        RunFolder(given).check_finished()
+    is_images = given.is_dir() and not RunFolder(given).is_run()
+    source = folder.teacher_run if is_images else _ended(given).path if is_new else given
     fabric = connect(device, "fp32")  # the precision of the training depends on its views
     with freed_memory_kept(), peers(fabric), display(not quiet) as shown, listed_once():
         if is_new and is_images:
-            on_first(fabric, lambda: _check_folder(given, source, labels))
+            images = on_first(fabric, lambda: _checked_folder(given, source, labels, data))
             adapting = seconds and ADAPTING * seconds
             made = adapt(
-                given, source, time=adapting, device=device, resume=not plan, plan=plan, quiet=quiet,
+                images, source, time=adapting, ignore=ignore, device=device, resume=not plan, plan=plan,
+                quiet=quiet,
                 choose_by="rule",  # the teacher's encoder must not see labels, which may have to be withheld
             )  # fmt: skip
             if plan:
@@ -138,7 +147,7 @@ def finetune(
         if is_new:
             until = seconds and shown.started + (TEACHING + ADAPTING * is_images) * seconds
             on_first(fabric, lambda: _prepare(request, folder, seconds, until))
-        if ended := on_first(fabric, lambda: Run(folder.path).summary):
+        if ended := on_first(fabric, lambda: _summary_of_training(folder)):
             _check_resumed(folder, ended["finetuned"]["asked"], request)
         else:
             training_set = TrainingSet.read(folder.material)
@@ -177,19 +186,13 @@ class _Request:
     def asked(self) -> dict[str, str]:
         """What must stay the same when the run is resumed: the teacher, and each setting that is given."""
         given = {name: to_json(value) for name, value in self.changes.items() if name != "device"}
-        return {"RUN": str(zlib.crc32(RunFolder(self.run).summary.read_bytes())), **given}
+        parent = checksum_of_run(self.run)  # a resumed run does without its teacher
+        return given if parent is None else {"RUN": parent, **given}
 
     def complete(self) -> tuple[TrainingFolders, RunSettings]:
         """Find the images, read the labels, and complete the settings."""
-        device = self.changes["device"]
-        own, others = Inputs.open(self.run, None, self.labels, device, model=self.module), None
-        if self.data is not None:
-            others = Inputs.open(self.run, self.data, self.data_labels, device, model=self.module)
-            if are_own(others.loaded, others.settings):
-                own, others = Inputs.open(self.run, self.data, self.labels, device, model=self.module), None
-        if others is None and self.data_labels is not None:
-            raise UsageError("--data-labels: needs --data with other images than the run's; use --labels")
-        folders = TrainingFolders.open(own, others)
+        inputs = Inputs.open(self.run, device=self.changes["device"], model=self.module)
+        folders = TrainingFolders.open(inputs, self.data, self.labels, self.data_labels)
         return folders, self.settings(folders, self.changes)
 
     def settings(self, folders: TrainingFolders, changes: Mapping[str, Any]) -> RunSettings:
@@ -226,6 +229,8 @@ def _ended(run: Path) -> RunFolder:
 
 def _is_new(folder: RunFolder, given: Path, resume: bool) -> bool:
     """Whether the training has yet to be prepared; `UsageError` if the folder holds anything else."""
+    if resume and folder.is_being_finetuned and folder.config.is_file():
+        return False
     if folder.path.resolve().is_relative_to(given.resolve()):
         raise UsageError(f"--out {folder.path}: lies in {given}, which is not changed; choose another folder")
     if holds_run(folder, resume):
@@ -239,9 +244,25 @@ def _is_new(folder: RunFolder, given: Path, resume: bool) -> bool:
     return True
 
 
-def _check_folder(images: Path, run: Path, labels: LabelsLike) -> None:
-    """Refuse unusable labels before the minutes that `adapt` takes."""
-    check_labels(Record(DataSettings(name="folder", dir=images), run, labels=labels).read())
+def _summary_of_training(folder: RunFolder) -> RunSummary:
+    """Return the summary of the network; it is empty until the training has ended."""
+    small = RunFolder(folder.small_run)
+    return Run(small.path if small.summary.is_file() else folder.path).summary
+
+
+def _checked_folder(images: Path, run: Path, labels: LabelsLike, data: Data) -> Data:
+    """Return the data for `adapt`. Unusable labels are refused before the minutes that it takes."""
+    changes, optional = data_changes(data), {}
+    if "name" in changes or "opened" in changes:  # they are another folder's
+        changes, optional = {}, data_options.for_first_folder(changes, DataSettings(), labels is not None)
+    labels = changes.pop("labels", labels)
+
+    def read(some: Mapping[str, Any]) -> KnownLabels:
+        return Record(with_changes(DataSettings(name="folder", dir=images), some), run, labels=labels).read()
+
+    check_labels(data_options.with_optional(read, changes, optional)[0])
+    changes = data_options.for_teacher(changes, labels is not None)
+    return {"name": images, **changes} if changes else images
 
 
 def _prepare(request: _Request, folder: RunFolder, seconds: float | None, until: float | None) -> None:

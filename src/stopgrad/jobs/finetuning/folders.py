@@ -3,20 +3,27 @@
 Shapes: N images of a folder.
 """
 
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Any
 
 import numpy as np
 
 from stopgrad.adaptation.late_labels import LateLabels
 from stopgrad.classifiers.labels import RANDOM, Ints, Mask
+from stopgrad.data.sources.objects import as_data, labels_in_order
 from stopgrad.data.usual_names import counted, some
 from stopgrad.errors import UsageError
+from stopgrad.jobs.finetuning.data_options import for_first_folder, with_optional
 from stopgrad.jobs.finetuning.withheld import withheld, without
 from stopgrad.jobs.images import ImageSource
-from stopgrad.jobs.inputs import Inputs
+from stopgrad.jobs.inputs import Data, Inputs, data_changes, data_settings
 from stopgrad.labels.interpreter import same
+from stopgrad.labels.objects.arrays import LabelsLike
+from stopgrad.labels.record.defaults import Defaults
 from stopgrad.labels.record.known import KnownLabels
+from stopgrad.labels.record.places import Places, are_own
 from stopgrad.labels.record.record import Record
 from stopgrad.runs.seen_labels import SeenLabels, seen_labels_of
 
@@ -59,9 +66,20 @@ class TrainingFolders:
     other: LabelledFolder | None
 
     @classmethod
-    def open(cls, inputs: Inputs, others: Inputs | None) -> "TrainingFolders":
-        """Find the images and read the labels; `UsageError` if no network can be trained on them."""
-        source, record = ImageSource.labelled(inputs)
+    def open(cls, run: Inputs, data: Data, labels: LabelsLike, data_labels: LabelsLike) -> "TrainingFolders":
+        """Open the arguments of `finetune`; `UsageError` if no network can be trained on them."""
+        named, others, shared = run.with_data(as_data(data)), None, dict[str, Any]()
+        if not named.data or are_own(run.loaded, data_settings(run.loaded, named.data)):
+            if data_labels is not None:
+                raise UsageError("--data-labels: needs --data with other images than the run's; use --labels")
+            source, record = ImageSource.labelled(
+                replace(named, labels=labels_in_order(labels, data, named.data))
+            )
+        else:
+            others = replace(named, labels=labels_in_order(data_labels, data, named.data))
+            source, record, shared = _first_folder(
+                replace(run, labels=labels_in_order(labels, None, {})), data_changes(others.data)
+            )
         check_labels(known := record.read())
         if record.folder.listed is None:
             raise UsageError(f"finetune: {source.settings.name} is not a folder; name a run of your images")
@@ -69,7 +87,7 @@ class TrainingFolders:
         test = late.held.numpy()
         own = LabelledFolder(source, record, known, withheld(known, test), test)
         _check_trained(without(known, own.held))
-        return cls(own, late, None if others is None else _other_folder(others, known))
+        return cls(own, late, None if others is None else _other_folder(others, shared, known))
 
     @property
     def for_teacher(self) -> KnownLabels:
@@ -96,7 +114,9 @@ class TrainingFolders:
                 "these classes; label more of them in stopgrad label"
             )
         if self.other is not None:
-            yield from self.other.known.notes
+            other = self.other
+            yield from (f"{other.source.settings.name}: {note}" for note in other.source.images.notes)
+            yield from other.known.notes
 
 
 def check_labels(known: KnownLabels) -> None:
@@ -126,9 +146,25 @@ def _check_trained(known: KnownLabels) -> None:
         )
 
 
-def _other_folder(inputs: Inputs, own: KnownLabels) -> LabelledFolder:
+def _labelled(inputs: Inputs, changes: Mapping[str, Any]) -> tuple[ImageSource, Record]:
+    source, record = ImageSource.labelled(inputs.with_data(changes))
+    record.read()
+    return source, record
+
+
+def _first_folder(inputs: Inputs, of_other: Mapping[str, Any]) -> tuple[ImageSource, Record, dict[str, Any]]:
+    """Open the run's images beside others. Also return the columns of these that the run's table has too."""
+    loaded = inputs.loaded
+    places = Places(loaded.folder.path, "")
+    usual = Defaults.of(loaded, data_settings(loaded, None), (), places, inputs.labels, writing=False).usual
+    optional = for_first_folder(of_other, usual, inputs.labels is not None)
+    opened, shared = with_optional(partial(_labelled, inputs), {}, optional)
+    return *opened, shared
+
+
+def _other_folder(inputs: Inputs, shared: Mapping[str, Any], own: KnownLabels) -> LabelledFolder:
     """Open the images of another lab. Their random and test labels are withheld, but none is set aside."""
-    source, record = ImageSource.labelled(inputs)
+    (source, record), _ = with_optional(partial(_labelled, inputs), data_changes(inputs.data), shared)
     known, test = record.read(), record.test_part()
     usual = set(map(same, own.labels.classes))
     if new := [name for name in known.labels.classes if same(name) not in usual]:

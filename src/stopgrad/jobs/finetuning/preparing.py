@@ -14,10 +14,10 @@ from stopgrad._utils.progress import phase
 from stopgrad.classifiers.labels import Mask
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.sources import load_dataset
+from stopgrad.jobs.finetuning.delivery import keep_teacher
 from stopgrad.jobs.finetuning.folders import LabelledFolder, TrainingFolders
 from stopgrad.jobs.finetuning.teacher import PseudoLabels
 from stopgrad.jobs.finetuning.window import Loaded, squares
-from stopgrad.labels.record.places import Places
 from stopgrad.runs.images import store_splits
 from stopgrad.runs.seen_labels import all_seen_labels, keep_inherited, to_inherit
 from stopgrad.stored.run import Run, RunFolder
@@ -144,7 +144,7 @@ def _loaded(
 def begin_run(folder: RunFolder, folders: TrainingFolders, settings: RunSettings) -> RunSettings:
     """Write the run's labels and splits, and what it learns. Return the settings that read these labels."""
     folder.path.mkdir(parents=True, exist_ok=True)
-    stored = folders.late.save(folder.label_table)
+    stored = folders.late.pass_on(folder)
     opened = folders.own.source.settings.following(None).opened
     store_splits(folder, load_dataset(stored.but(opened=opened), in_memory=False), stored)
     seen_labels = [
@@ -153,6 +153,6 @@ def begin_run(folder: RunFolder, folders: TrainingFolders, settings: RunSettings
         *(one.seen_labels() for one in (folders.own, folders.other) if one is not None and one.train.any()),
     ]
     keep_inherited(folder, [seen for at, seen in enumerate(seen_labels) if seen not in seen_labels[:at]])
-    folders.own.record.remember_in(Places(folder.path, suffix=""))
+    keep_teacher(folder, folders.own.source.loaded.folder)
     table = str(RunFolder(Path(folder.path).resolve()).label_table)
     return settings.but(data=stored.but(labels=table, mean=settings.data.mean, std=settings.data.std))

@@ -55,6 +55,7 @@ def _is_folder_of_images(place: str | Path) -> bool:
         raise UsageError(f"{place}: not a run folder, nor a folder of images")
     if (path / REQUEST).exists() and not RunFolder(path).summary.exists():
         raise UsageError(f"{place}: this run is not finished; repeat the stopgrad label that began it")
+    RunFolder(path).check_finished()
     return path.is_dir() and not _holds_run(path)
 
 

@@ -8,7 +8,6 @@ import numpy as np
 
 from stopgrad.classifiers.labels import Ints, Mask
 from stopgrad.data.assemble import Found, grouped
-from stopgrad.data.decoding.formats.dicom import GROUP_TAGS
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.settings import NONE
 from stopgrad.data.sources import AllImages, DataSettings, load_all
@@ -19,6 +18,7 @@ from stopgrad.embedding.images import ImageSet, is_listed
 from stopgrad.errors import ReadFailure, UsageError
 from stopgrad.labels.folders.folder_tables import without_label_rasters
 from stopgrad.labels.tracking.lines import Line
+from stopgrad.runs.images import without_columns
 
 
 @dataclass(frozen=True, eq=False)
@@ -129,9 +129,3 @@ def batches_of(images: ImageSet) -> dict[int, str]:
         return {}
     in_store = map(images.part.row, range(len(images.part)))
     return {row: named[at] for row, at in enumerate(in_store) if at in named}
-
-
-def without_columns(settings: DataSettings) -> DataSettings:
-    """Return settings that name no column of a table."""
-    named = settings.group_column is not None and settings.group not in GROUP_TAGS
-    return settings.but(image=None, label=None, group=None if named else settings.group)

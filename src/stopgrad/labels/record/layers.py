@@ -7,21 +7,22 @@ from pathlib import Path
 from typing import Any
 
 from stopgrad.data.files.storage import Place, exists, place_of
+from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.settings import NONE, RULES
 from stopgrad.data.sources import DataSettings
 from stopgrad.errors import ReadFailure, UsageError
 from stopgrad.labels.interpreter import same
-from stopgrad.labels.record.folder import Folder, without_columns
+from stopgrad.labels.objects.arrays import LabelsLike, is_in_memory, table_for
+from stopgrad.labels.record.defaults import COLUMNS, Defaults
+from stopgrad.labels.record.folder import Folder
 from stopgrad.labels.record.places import Places, link_to
 from stopgrad.labels.tables.label_table import GIVEN
 from stopgrad.labels.tables.sheet import is_new
 from stopgrad.labels.tables.spreadsheet import GivenTable
 from stopgrad.labels.tracking.history import History, Origin, folder_beside
 from stopgrad.labels.tracking.table import Scope, Table, about_replaced
+from stopgrad.runs.images import without_columns
 from stopgrad.stored.links import Link, pure
-
-_COLUMNS = ("image", "label", "group", "label_kind")
-"""The settings that belong to one table."""
 
 
 @dataclass
@@ -46,12 +47,25 @@ class Layers:
 
 @dataclass(frozen=True, eq=False)
 class Finder:
-    """Opens the tables of a folder. ``of_run`` are the settings before the user's changes."""
+    """Opens the tables of a folder."""
 
     folder: Folder
     scope: Scope
     places: Places
-    of_run: DataSettings
+    defaults: Defaults
+
+    def open(self, labels: LabelsLike) -> Layers:
+        """Return the tables for the argument ``labels`` of a command."""
+        last, given = self.defaults.last, self.defaults.given
+        if is_in_memory(labels):
+            return self.given(table_for(labels, self.scope.contents.ids, folder_of(self.folder.settings)))
+        if labels is not None:
+            return self.without_tables() if labels == NONE else self.writable(self.named(str(labels), last))
+        if given is None:
+            return self.by_default(last)
+        layers = self.named(str(given), last)
+        layers.notes.append(f"with the labels in {given}")
+        return self.writable(layers, only_ours=True)
 
     def by_default(self, last: Path | None) -> Layers:
         """Return the table that was ``last`` written, or else the labels that the run has read."""
@@ -104,7 +118,7 @@ class Finder:
             layers.notes.append(f"with the labels of the page, in {addition.place}")
         if last and not self.scope.writing and not any(one.is_at(last) for one in layers.tables):
             layers.notes.append(f"the labels in {last} were not used")
-        return self.writable(layers)
+        return layers
 
     def given(self, labels: GivenTable) -> Layers:
         """Return labels from Python."""
@@ -130,6 +144,9 @@ class Finder:
                 gone = Link.read(origin.adds_to).whole
                 layers.missing = f"{table.place} adds to the labels in {gone}, which is gone"
                 layers.notes.append(layers.missing)
+                if (copy := self.copy_of_run()) is not None:
+                    layers.notes.append("the run's copy of its labels stands in for them")
+                    layers.tables, layers.missing = [copy], None
             elif not any(one.is_at(place) for one in (table, *above)):
                 layers = self.below(self.table(place, **origin.columns), (table, *above))
         for link in origin.copied_from:
@@ -140,12 +157,15 @@ class Finder:
         layers.origin = None
         return layers
 
-    def writable(self, layers: Layers) -> Layers:
-        """Add a table in the run, if labels are to be saved and the last table cannot take them."""
+    def writable(self, layers: Layers, only_ours: bool = False) -> Layers:
+        """Add a table in the run, if labels are to be saved and the last table cannot take them.
+
+        With ``only_ours``, a table that stopgrad has never written stays as it is.
+        """
         if not self.scope.writing:
             return layers
         last = layers.tables[-1] if layers.tables else None
-        if last is not None and last.can_write:
+        if last is not None and last.can_write and not (only_ours and not has_answers(last)):
             return layers
         table = self.table(self.places.in_run[-1])
         layers.origin = Origin(layers.subfolders)
@@ -156,15 +176,27 @@ class Finder:
 
     def of_the_run(self, tracked: bool) -> Table | None:
         """Return the table that the run has read, if any. Untracked, it is read with the run's columns."""
-        if (name := self.folder.settings.labels) in (None, NONE):
+        if (place := self.place_of_run()) is None:
             return None
-        if not exists(place := self._place(str(name))):
-            raise UsageError(f"{name}: no such file (--labels none reads no table)")
-        columns = {} if tracked else {key: getattr(self.of_run, key) for key in _COLUMNS}
+        if not exists(place):
+            raise UsageError(f"{self.folder.settings.labels}: no such file (--labels none reads no table)")
+        columns = {} if tracked else {key: getattr(self.defaults.of_run, key) for key in COLUMNS}
         table = Table(place, self.scope, self.folder.settings.but(**columns), tracked)
         table.is_of_run = True
         table.read()
         return table
+
+    def copy_of_run(self) -> Table | None:
+        """Return the copy of the labels with which a derived run was made."""
+        if not self.scope.own or not (file := self.scope.run.label_table).is_file():
+            return None
+        table = Table(file, self.scope, without_columns(self.folder.settings).but(label_kind="classes"))
+        table.is_of_run = True
+        return table
+
+    def place_of_run(self) -> Place | None:
+        """Return where the table of the run's settings is, if they name one."""
+        return None if (name := self.folder.settings.labels) in (None, NONE) else self._place(str(name))
 
     def batches_of_the_run(self) -> dict[int, str]:
         """Return the batches in the run's table, which hold for other labels too. It may be gone."""
@@ -194,11 +226,12 @@ class Finder:
         """Yield settings for a table, each naming fewer columns than the one before."""
         settings = self.folder.settings.but(rules=RULES, **columns)
         bare = without_columns(settings).but(label_kind="auto")
-        free = [key for key in _COLUMNS if not strict or getattr(settings, key) == getattr(self.of_run, key)]
+        usual = self.defaults.usual
+        free = [key for key in COLUMNS if not strict or getattr(settings, key) == getattr(usual, key)]
         if self.folder.has_columns and self.folder.groups:
             free.append("group")
         tried = []
-        for dropped in ((), ("image", "label", "label_kind"), ("group",), _COLUMNS):
+        for dropped in ((), ("image", "label", "label_kind"), ("group",), COLUMNS):
             fewer = settings.but(**{key: getattr(bare, key) for key in dropped if key in free})
             if fewer not in tried:
                 tried.append(fewer)
@@ -256,9 +289,14 @@ class Finder:
         return pure(link.whole).name == table.place.name
 
 
+def has_answers(table: Table) -> bool:
+    """Whether a table has the column ``asked``, as the page and --suggest write it."""
+    return (sheet := table.read().sheet) is not None and "asked" in sheet.headings
+
+
 def columns_of(table: Table) -> dict[str, Any]:
     """Return the settings that a table needs to be read in the same way again."""
-    return table.settings.model_dump(include=set(_COLUMNS), exclude_defaults=True)
+    return table.settings.model_dump(include=set(COLUMNS), exclude_defaults=True)
 
 
 def _copies(page: Table, table: Table) -> bool:

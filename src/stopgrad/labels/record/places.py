@@ -5,7 +5,7 @@ import itertools
 import json
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -22,6 +22,7 @@ from stopgrad.errors import UsageError
 from stopgrad.labels.tracking.content import Fingerprint
 from stopgrad.labels.tracking.history import History, folder_beside
 from stopgrad.migrations.paths import last_table
+from stopgrad.runs.lineage import are_related
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.runs.whereabouts import follow_table, problem_with_table, project_of
 from stopgrad.stored.formats import KEY, LAST_TABLE
@@ -62,7 +63,7 @@ class Places:
         known = [cls(run, one, data) for one in sorted(_suffixes(run), key=lambda one: (one != suffix, one))]
         folders = [places._linked_folder() for places in known]
         for places, linked in zip(known, folders, strict=True):
-            if linked == folder and places._pointed_at().get("tile") == data.tile:
+            if linked == folder and places.stored.get("tile") == data.tile:
                 return places
         for places, linked in zip(known, folders, strict=True):
             is_free, was_here = linked is None, places.suffix == suffix
@@ -95,10 +96,30 @@ class Places:
         return self.run / trace.place.name if trace.place.parent == real(self.run) else trace.place
 
     @property
+    def given(self) -> Place | None:
+        """The table that a command has read since, if it is found."""
+        return self.followed(link, self.run) if (link := self.stored.get("given")) else None
+
+    @property
+    def current(self) -> Place | None:
+        """The table that `classify` reads by default, unless that is the one of the run's settings."""
+        return self.given or self.last
+
+    @property
+    def lost_with_run(self) -> Path | None:
+        """Where the `last` table was, if it lay in another run and is gone. A new run may have that name."""
+        if not (stored := self.stored).get("shared"):
+            return None
+        if (last := self.last) is not None and are_related(last.parent, self.run):
+            return None
+        link = Link.read(stored["table"])
+        return Path(os.path.normpath(real(self.run) / (link.near or link.whole)))
+
+    @property
     def added_to(self) -> Place | None:
         """The labels that the `last` table adds to, or has copied."""
         if (last := self.last) is None:
-            return None
+            return self.given
         origin = History.read(folder := folder_beside(last)).origin
         link = origin.adds_to or next(iter(origin.copied_from), None)
         return self.followed(link, folder) if link else None
@@ -110,25 +131,53 @@ class Places:
         """
         if (trace := self._last_written()) is None or not (problem := problem_with_table(trace)):
             return []
-        if self._pointed_at().get("copied") and RunFolder(self.run).label_table.is_file():
+        if self.stored.get("copied") and RunFolder(self.run).label_table.is_file():
             return [f"{self.run}: {problem}; it uses its copy of them, unless you name a table with --labels"]
         raise UsageError(
             f"{self.run}: {problem}; name the table with --labels, or delete {self._pointer} to go on "
             "without it"
         )
 
-    def remember(self, table: Path, copied: bool = False) -> None:
+    def remember(self, table: Path, columns: Mapping[str, Any], copied: bool = False) -> None:
         """Make a table the `last`. ``copied``: whether the run has been made from its present labels."""
-        before = self._pointed_at()
-        content: dict[str, Any] = {}
-        if real(table) != real(self.default):
-            content = {"table": list(Link.to(table, self.run)), "copied": copied}
+        changes = {**self._naming(table), "copied": copied, "columns": not self.suffix and dict(columns)}
         if self.data is not None and isinstance(folder := folder_of(self.data), Path):
             is_copy = self._linked_folder() not in (None, folder)
-            content["images"] = before["images"] if is_copy else list(Link.to(folder, self.run))
-            content["tile"] = self.data.tile
-        if content != before:
+            changes["images"] = self.stored["images"] if is_copy else list(Link.to(folder, self.run))
+            changes["tile"] = self.data.tile
+        self.update(**changes, given=None, given_columns=None)
+
+    def remember_given(self, table: Place | None, columns: Mapping[str, Any]) -> None:
+        """Make a table the `given` one, or forget that."""
+        self.update(given=table and link_to(table, self.run), given_columns=table and dict(columns))
+
+    def move_table(self, table: Path) -> None:
+        """Store the new place of the `last` table."""
+        self.update(**self._naming(table))
+
+    def copy_to(self, other: "Places") -> None:
+        """Let another run remember the same tables."""
+        stored = self.stored
+        other.update(**stored)
+        if (last := self.last) is not None:
+            other.move_table(last)
+        if (given := self.given) is not None:
+            other.update(given=link_to(given, other.run))
+        link = stored.get("parent", {}).get("table")
+        if isinstance(link, list) and (table := self.followed(link, self.run)) is not None:
+            other.update(parent=stored["parent"] | {"table": link_to(table, other.run)})
+
+    def update(self, **changes: Any) -> None:
+        """Change entries of `stored`. Empty ones are removed."""
+        before = self.stored
+        if (content := {key: value for key, value in (before | changes).items() if value}) != before:
             write_text(self._pointer, json.dumps(LAST_TABLE.stamped(content)) + "\n")
+
+    def _naming(self, table: Path) -> dict[str, Any]:
+        if real(table) == real(self.default):
+            return {"table": None, "shared": False}
+        is_shared = real(table.parent) != real(self.run) and are_related(table.parent, self.run)
+        return {"table": list(Link.to(table, self.run)), "shared": is_shared}
 
     def followed(self, link: list[str], folder: Path) -> Place | None:
         """Return the table of `link_to`; None if it is not found."""
@@ -145,8 +194,9 @@ class Places:
     def _pointer(self) -> Path:
         return self.default.with_suffix(".path")
 
-    def _pointed_at(self) -> dict[str, Any]:
-        """Return the links to the ``table``, unless it is the default, and to other ``images``."""
+    @property
+    def stored(self) -> dict[str, Any]:
+        """What the run remembers; ``docs/reference/formats.md`` explains the entries."""
         if not self._pointer.is_file():
             return {}
         try:
@@ -166,12 +216,12 @@ class Places:
             ) from error
 
     def _last_written(self) -> Trace | None:
-        link = self._pointed_at().get("table")
+        link = self.stored.get("table")
         return None if link is None else self.traced(link, self.run)
 
     def _linked_folder(self) -> Path | None:
         """Return the folder that these tables are for, if it is found."""
-        if (stored := self._pointed_at().get("images")) is None:
+        if (stored := self.stored.get("images")) is None:
             return None
         link = Link.read(stored)
         trace = link.follow(
@@ -189,7 +239,7 @@ class Places:
             images = list(History.read(folder_beside(last)).images.values())
             sample = images[:: max(1, len(images) // _COMPARED)]
             tiles = (tile[-1] for tile in map(parsed, (image.name for image in sample)) if tile)
-            if self._pointed_at().get("tile", next(tiles, None)) == self.data.tile:
+            if self.stored.get("tile", next(tiles, None)) == self.data.tile:
                 return 2 * sum(_lies_in(folder, image, self.data) for image in sample) > len(sample)
         return False
 

@@ -1,7 +1,7 @@
 """The labels of a folder from all their sources. Rows are those of all its images; no vector is needed."""
 
 import copy
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -11,7 +11,7 @@ import numpy as np
 import torch
 
 from stopgrad.classifiers.labels import CHOSEN, RANDOM, RESERVED, SKIPPED, Earlier, Entry, Labels, Mask
-from stopgrad.data.files.storage import Place
+from stopgrad.data.files.storage import Place, resolved
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.settings import NONE
 from stopgrad.data.sources import DataSettings
@@ -20,16 +20,19 @@ from stopgrad.data.usual_names import counted, some
 from stopgrad.errors import ReadFailure, UsageError
 from stopgrad.labels.folders.folder_tables import without_label_rasters
 from stopgrad.labels.interpreter import one_spelling, same
-from stopgrad.labels.objects.arrays import LabelsLike, is_in_memory, table_for
+from stopgrad.labels.objects.arrays import LabelsLike, is_in_memory
+from stopgrad.labels.record import sharing
+from stopgrad.labels.record.defaults import COLUMNS, OF_SHAPES, Defaults, is_copy
 from stopgrad.labels.record.folder import Folder
 from stopgrad.labels.record.known import KnownLabels, joined
-from stopgrad.labels.record.layers import Finder, Layers, columns_of
+from stopgrad.labels.record.layers import Finder, Layers, columns_of, has_answers
 from stopgrad.labels.record.lots import Draw
 from stopgrad.labels.record.places import Places, are_own, link_to
 from stopgrad.labels.tracking.content import Contents
 from stopgrad.labels.tracking.history import LOTS, Origin
 from stopgrad.labels.tracking.lines import Line, class_name
 from stopgrad.labels.tracking.table import Conflict, Said, Scope, Table
+from stopgrad.runs.lineage import record_parent
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.runs.seen_labels import Learned
 from stopgrad.stored.run import Run, RunFolder
@@ -42,33 +45,37 @@ class Record:
         settings: the images. Their ``labels`` are the run's table.
         run: the folder of the run, which need not exist yet.
         own: whether the images are the run's.
-        labels: by default the table that was last written, or else the run's labels.
+        labels: by default the table that was last used, or else the run's labels.
         writing: whether labels will be saved. The table may then be a new one.
         loaded: the run, if it exists.
+        changed: the settings that the user has named.
     """
 
     def __init__(
         self, settings: DataSettings, run: Path, own: bool = True, labels: LabelsLike = None,
-        writing: bool = False, loaded: LoadedRun | None = None,
+        writing: bool = False, loaded: LoadedRun | None = None, changed: Collection[str] = (),
     ) -> None:  # fmt: skip
         self._places, self._loaded = Places.of(run, settings, own), loaded
-        no_table = isinstance(labels, str) and labels == NONE
+        restored = sharing.restore(self._places)
+        defaults = Defaults.of(loaded, settings, changed, self._places, labels, writing)
+        settings, no_table = defaults.settings, isinstance(labels, str) and labels == NONE
         if (root := folder_of(settings)) is not None and settings.tile:
             for table in (settings.labels, None if is_in_memory(labels) else labels, self._places.added_to):
                 settings = without_label_rasters(settings, None if table is None else str(table), root)
         self.settings = settings.but(labels=NONE) if no_table and root else settings
         replaces_own = names_objects(settings) and settings.labels is None and is_in_memory(labels)
         without_own = without_own_labels(self.settings, labels) if replaces_own else self.settings
-        last = None if no_table and root is None else self._places.last
-        has_table = not no_table and (labels is not None or last is not None)
+        has_table = not no_table and any(one is not None for one in (labels, defaults.last, defaults.given))
         self.folder = Folder.find(without_own, has_table)
         self.images, self.own = self.folder.images, own
         self._contents = Contents(self.images.part, root or Path(), RunFolder(run).splits)
         self.ids, self.row_of = self._contents.ids, self._contents.row_of
         scope = Scope(self._contents, RunFolder(run), own, self.images.classes or (), writing)
-        of_run = loaded.settings.data if loaded and (own or settings.labels) else DataSettings()
-        self._finder = Finder(self.folder, scope, self._places, of_run)
-        self._layers = self._finder.without_tables() if no_table else self._find(labels, last)
+        self._finder = Finder(self.folder, scope, self._places, defaults)
+        self._layers = self._find(labels)
+        self._layers.notes += [*restored, *defaults.notes]
+        self._continued = self._sources()
+        sharing.back_up(self._places)
         self._add_groups_of_run()
         self._batches_of_run = self._finder.batches_of_the_run()
         self._draw, self._draw_is_saved = self._read_draw(), False
@@ -81,10 +88,11 @@ class Record:
 
     @classmethod
     def of_run(
-        cls, loaded: LoadedRun, settings: DataSettings, labels: LabelsLike = None, writing: bool = False
-    ) -> "Record":
+        cls, loaded: LoadedRun, settings: DataSettings, labels: LabelsLike = None, writing: bool = False,
+        changed: Collection[str] = (),
+    ) -> "Record":  # fmt: skip
         """Open the record for a finished run."""
-        return cls(settings, loaded.folder.path, are_own(loaded, settings), labels, writing, loaded)
+        return cls(settings, loaded.folder.path, are_own(loaded, settings), labels, writing, loaded, changed)
 
     @property
     def path(self) -> Path:
@@ -237,6 +245,7 @@ class Record:
         related = not classes or any(same(line.label) in classes for line in lines.values())
         if (table.folder / LOTS).exists() or not (keep and related):
             other._draw = other._read_draw()
+        other._continued = self._continued if keep and related else set()
         if keep and related:
             other._take_over(earlier, lines, self._layers.subfolders)
         elif keep and lines:
@@ -249,48 +258,84 @@ class Record:
         other._loaded, other._learned, other._last = loaded, self._learned_by(loaded), None
         other._earlier = None  # its vectors are those of the old encoder
         other._places = replace(self._places, run=loaded.folder.path)
-        self.remember_in(other._places)
+        other._remember_written(copied=True)
         return other
 
-    def remember_in(self, places: Places) -> None:
-        """Make the table a run's default, if it is one that we write."""
+    def remember_given(self) -> None:
+        """Let the run read the same table when a command names none. Without a table, it forgets that."""
+        table, last = next(reversed(self._layers.tables), None), self._finder.defaults.last
+        if self.own and (table is None or table.is_file):
+            given = None if table is None or table.is_at(last) else table.place
+            with suppress(OSError):  # labels can be used where nothing can be written
+                self._places.remember_given(given, self._columns)
+
+    def refer_from(self, run: Path) -> None:
+        """Let a run that is being made from this record's read the same labels in the same way."""
+        places, table = Places(run, ""), next(reversed(self._layers.tables), None)
+        if self.own:
+            record_parent(run, self._places.run)
+        places.update(**dict.fromkeys(places.stored))  # of a command that was stopped
+        if table is not None and not table.is_file:  # labels from Python are only in its copy
+            return
+        base = self._finder.place_of_run()
+        if self.folder.listed and folder_of(self.settings) and not self._is_in_run(base):
+            settings = self.settings.model_dump(mode="json", include={"layout", "exclude", "batch"})
+            settings |= self._finder.defaults.of_run.model_dump(include={*COLUMNS, *OF_SHAPES})
+            link = self.settings.labels if base is None else link_to(base, run)
+            places.update(parent={"table": link, "settings": settings})
+        places.update(columns=self._columns)
+        if table is not None and table.can_write and has_answers(table):
+            places.remember(self.path, self._columns, copied=True)
+            sharing.back_up(places)
+        elif table is not None and not table.is_at(base):
+            places.remember_given(table.place, self._columns)
+
+    def _is_in_run(self, table: Place | None) -> bool:
+        """Whether a table is one of the copies that never change, and go when their run is deleted."""
+        return is_copy(table) or table == RunFolder(self._places.run).given_labels
+
+    @property
+    def _columns(self) -> dict[str, object]:
+        return self._finder.defaults.changed_columns(self.settings)
+
+    def _remember_written(self, copied: bool = False) -> None:
         if self.tables and self._layers.tables[-1].can_write and self.path.exists():
-            places.remember(self.path, copied=places.run != self._places.run)
+            sharing.share(self._places, self.path, self._columns, self._continued, copied)
 
-    def _find(self, labels: LabelsLike, last: Path | None) -> Layers:
-        """Open the tables. ``last`` is `Places.last`."""
-        if labels is None:
-            notes = self._places.check() if last is None else []
-            if self._loaded is not None and last is None:
-                self._loaded.whereabouts.check_table(self.settings)
-            layers = self._finder.by_default(last)
-            layers.notes += notes
-            if self._are_of_finetuning(layers):
-                layers.notes.append(
-                    "with the labels as they were at the fine-tuning; for later changes, add --labels FILE, "
-                    "or --labels none for subfolders"
-                )
-            return layers
-        if not is_in_memory(labels):
-            return self._finder.named(str(labels), last)
-        return self._finder.given(table_for(labels, self.ids, folder_of(self.settings)))
+    def _sources(self) -> set[Place | None]:
+        """Return the tables whose labels hold, and None if those of the run's settings do."""
+        base, sources = self._finder.place_of_run(), {resolved(table) for table in self.tables}
+        if base is None:
+            has_base = self._layers.subfolders and self.settings.labels is None
+        else:
+            has_base = resolved(base) in sources and not is_copy(base)
+        return {*sources, *[None] * has_base}
 
-    def _are_of_finetuning(self, layers: Layers) -> bool:
-        """Whether the lowest layer is the copy of the labels that `finetune` has stored in its run."""
-        loaded = self._loaded
-        if loaded is None or not loaded.is_finetuned:
-            return False
-        return bool(layers.tables) and layers.tables[0].is_at(loaded.folder.label_table)
+    def _find(self, labels: LabelsLike) -> Layers:
+        loaded, defaults, notes = self._loaded, self._finder.defaults, list[str]()
+        if labels is None and defaults.last is None and defaults.given is None:
+            notes = self._places.check()
+            if loaded is not None:
+                loaded.whereabouts.check_table(self.settings)
+        layers = self._finder.open(labels)
+        reads_copy = labels is None and bool(layers.tables) and is_copy(layers.tables[0].place)
+        if reads_copy and loaded is not None and loaded.is_finetuned:
+            notes.append(
+                "with the labels as they were at the fine-tuning; for later changes, add --labels FILE, "
+                "or --labels none for subfolders"
+            )
+        layers.notes += notes
+        return layers
 
     def _add_groups_of_run(self) -> None:
-        """Keep the groups of the run's table, unless the user has named others."""
-        layers, loaded = self._layers, self._loaded
-        if loaded is None or self.settings.group != self._finder.of_run.group:
+        """Keep the groups that the run was made with, unless the user has named others."""
+        layers, loaded, defaults = self._layers, self._loaded, self._finder.defaults
+        if loaded is None:
             return
-        if not (Run(loaded.folder.path).summary.get("read") or {}).get("groups"):
-            return
+        has_groups = (Run(loaded.folder.path).summary.get("read") or {}).get("groups")
         try:
-            layers.for_groups += filter(None, [self._finder.of_the_run(tracked=False)])
+            if has_groups and self.settings.group == defaults.of_run.group:
+                layers.for_groups += filter(None, [self._finder.of_the_run(tracked=False)])
         except ReadFailure:
             raise
         except UsageError as error:
@@ -299,6 +344,10 @@ class Record:
                     "the run's groups cannot be read; give the new table a column of groups, or add "
                     f"--set data.group={NONE}. {error}"
                 ) from error
+        if self.settings.group == defaults.usual.group and (copied := self._finder.copy_of_run()):
+            groups = {row: line.group for row, line in copied.read().lines.items() if line.group}
+            if self.folder.without_scenes(groups).keys() - _names(self._groupings(self._said())).keys():
+                layers.for_groups.append(copied)
 
     def _read_draw(self) -> Draw:
         tables = [table for table in self._layers.tables if (table.folder / LOTS).is_file()]
@@ -456,7 +505,7 @@ class Record:
             with table.changing() as said:
                 yield said, self._current([*below, said])
             with suppress(OSError):  # the labels are saved, even if the run cannot be written
-                self.remember_in(self._places)
+                self._remember_written()
 
     def _write(self, said: Said, changes: Mapping[int, Entry], confirm: bool = False) -> None:
         *others, table = self._layers.tables

@@ -200,6 +200,8 @@ def _finish(
         result = Prepared(learner.encoder, session.facts.mean, session.facts.std)
         save_export(folder, result, settings, own, session.module)
     ended = {"loss": loss, "diverged_at_step": diverged_at, **measured.nodes}
+    if outcome["finetuned"]["delivered"] == "teacher":  # the run is finished once that has taken its place
+        folder = RunFolder(folder.small_run)
     return write_summary(
         folder, settings, session.dataset, figures=dict.fromkeys((*ACCURACIES, "quality")),
         nodes=measured.nodes, diagnosis=written.examined(written.readings_with(ended)), outcome=outcome,

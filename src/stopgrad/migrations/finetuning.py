@@ -1,0 +1,27 @@
+"""Take up an old fine-tuning that was stopped while it put its teacher in the network's place.
+
+Its release wrote the network's summary first, built the new run beside it, and swapped the two folders.
+"""
+
+import shutil
+
+from stopgrad.labels.record.places import Places
+from stopgrad.stored.run import Run, RunFolder
+
+
+def take_up_delivery(folder: RunFolder) -> None:
+    """Bring such a run into a state from which it can be finished. Any other run stays as it is."""
+    place, small = folder.path.resolve(), RunFolder(folder.small_run)
+    staged = RunFolder(place.with_name(f".{place.name}-teacher"))
+    if staged.small_run.is_dir() and not place.exists():
+        staged.small_run.rename(place)
+    if not staged.small_run.exists():
+        shutil.rmtree(staged.path, ignore_errors=True)
+    if small.material.is_file():  # the folders were swapped, but the labels not yet passed on
+        Places(folder.path, "").remember(Places(small.path, "").last or small.label_table, {})
+        small.material.unlink()
+    elif folder.material.is_file() and folder.summary.is_file() and not small.path.exists():
+        about = Run(folder.path).summary["finetuned"]
+        if about["delivered"] == "teacher":
+            small.path.mkdir()
+            folder.summary.rename(small.summary)
