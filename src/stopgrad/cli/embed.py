@@ -6,7 +6,7 @@ from typing import Annotated, Literal
 import typer
 
 from stopgrad.cli.options import Data, DataDir, DataSets, Device, Labels, Run, Tile, with_sets
-from stopgrad.cli.output import Json, Quiet, at_work, show
+from stopgrad.cli.output import Json, Quiet, at_work, remarks, show
 
 app = typer.Typer()
 
@@ -73,8 +73,5 @@ def embed(
     lines = [f"{result['images']} vectors of width {result['width']} in {result['out']}"]
     if result["reused"]:
         lines.append(f"{result['reused']} were computed before, {result['images'] - result['reused']} now")
-    for file in result["skipped"]:
-        count = f" ({file['count']:,} in all)" if file["count"] else ""
-        lines.append(f"skipped {file['path']}: {file['reason']}{count}")
-    lines += [f"note: {note}" for note in result["notes"]]
+    lines += remarks(result)
     show(result, as_json, lines)

@@ -3,12 +3,11 @@
 from pathlib import Path
 from typing import Any
 
-from stopgrad.cli.output import percent
+from stopgrad.cli.output import percent, skipped_lines
 
 
 def summary_lines(summary: dict[str, Any]) -> list[str]:
     """Return the first screen of the report as text: how good the encoder is, and what to do next."""
-    from stopgrad.data.skipped import Skipped, summarise
     from stopgrad.report.answer import accuracies, answer, next_steps
     from stopgrad.report.published import comparison
     from stopgrad.stored import run
@@ -21,9 +20,7 @@ def summary_lines(summary: dict[str, Any]) -> list[str]:
         lines += [compared.says, *rows, ""]
     if not ended.adapted:
         lines += [f"{name:<22}{percent(value)}" for name, value in accuracies(ended)]
-    if summary["skipped"]:
-        skipped = summarise(Skipped(**file) for file in summary["skipped"])
-        lines.append(f"{'skipped files':<22}{skipped}   (see {ended.folder.log})")
+    lines += skipped_lines(summary["skipped"])
     lines += [f"{'note':<22}{note}" for note in (summary.get("read") or {}).get("notes", ())]
     lines.append(
         f"{'report':<22}{ended.folder.report if ended.folder.report.exists() else 'none, see train.log'}"

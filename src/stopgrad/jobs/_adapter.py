@@ -5,6 +5,7 @@ import os
 import warnings
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from copy import deepcopy
 from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -35,10 +36,12 @@ from stopgrad.errors import UsageError, unknown
 from stopgrad.evaluation.vector_files import Floats
 from stopgrad.jobs.images import all_images
 from stopgrad.jobs.inputs import Temporary
+from stopgrad.runs._anonymous import anonymous_summary, without_folders
 from stopgrad.runs._packed import PackedRun
 from stopgrad.runs.loading import LoadedRun, load_run
 from stopgrad.runs.processes import has_peers
 from stopgrad.runs.whereabouts import links_for_home
+from stopgrad.stored.private_paths import without_paths
 from stopgrad.stored.run import Run, RunFolder
 
 _OF_THE_IMAGES = ("data", "trim", "focus", "images", "choose_by")
@@ -216,8 +219,23 @@ class Adapter(TransformerMixin, BaseEstimator):
         return self
 
     def __getstate__(self) -> dict[str, Any]:
-        """Leave out the network. The run's files have versions, so a later release can build it from them."""
-        return {**super().__getstate__(), "_network": None}
+        """Leave out the network, which any later release can build from the run's files.
+
+        A fitted adapter is made to be shared, so it also loses its paths and all that tells of its images.
+        """
+        state = {**super().__getstate__(), "_network": None}
+        if "_run" not in state:  # another process may be about to fit it
+            return state
+        if isinstance(data := self._settings.get("data"), Mapping):
+            state["_settings"] = self._settings | {"data": without_folders(data)}
+        run, summary = self._run.anonymous(), anonymous_summary(self.summary_)
+        return without_paths(state | {"_run": run, "summary_": summary, "labels": None})
+
+    def __deepcopy__(self, memo: dict[int, Any]) -> Self:
+        """Keep what a pickle leaves out."""
+        other = type(self).__new__(type(self))
+        vars(other).update(deepcopy(vars(self) | {"_network": None}, memo))
+        return other
 
     @contextmanager
     def _opened(

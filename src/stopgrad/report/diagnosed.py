@@ -17,6 +17,7 @@ from stopgrad.report.figures.bars import threshold_bars
 from stopgrad.report.figures.evidence import evidence_figure
 from stopgrad.report.figures.spectra import cumulative_spectrum
 from stopgrad.report.page import MOST_STEPS, frame, panel, section, thin, write_page
+from stopgrad.stored.private_paths import without_paths
 
 SUFFIX = ".html"
 COURSE = "The measurements behind the verdict. Dashed: the threshold. Shaded: values that count as a fault."
@@ -55,7 +56,7 @@ def write_diagnosis(
         series: the evidence over the steps, if there is any.
     """
     check_page(target)
-    write_page(target, render(diagnosis, source, series))
+    write_page(target, render(diagnosis, without_paths(dict(source)), series))
 
 
 def render(diagnosis: Diagnosis, source: Mapping[str, Any], series: Sequence[Series]) -> str:

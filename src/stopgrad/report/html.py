@@ -7,7 +7,10 @@ from collections.abc import Sequence
 from dataclasses import asdict
 from pathlib import Path
 
+import yaml
+
 from stopgrad._utils.files import JsonObject
+from stopgrad._utils.yaml_files import parse_yaml
 from stopgrad.report import adapted, diagnosed, sections
 from stopgrad.report.answer import method_name
 from stopgrad.report.data import what_was_read
@@ -26,6 +29,7 @@ from stopgrad.report.page import (
     write_page,
 )
 from stopgrad.report.sheet import sheet
+from stopgrad.stored.private_paths import without_paths
 from stopgrad.stored.run import Evaluation, Run
 
 MOST_COLUMNS = 200  # most epochs in a heat map
@@ -41,8 +45,18 @@ def write_report(run: Path, eigenvalues: Eigenvalues | None = None) -> Path:
         UsageError: if `run` is not a run folder, or one of its files is damaged.
     """
     target = run / "report.html"
-    write_page(target, render(Run(run), eigenvalues))
+    write_page(target, render(_with_short_paths(Run(run)), eigenvalues))
     return target
+
+
+def _with_short_paths(run: Run) -> Run:
+    """Take the absolute paths out of a run that was just opened, since its report may be mailed."""
+    stored = parse_yaml(run.config, f"{run.folder.config}:")
+    summary, settings, short = without_paths((run.summary, run.settings, stored), run.path)
+    if short != stored:
+        run.config = yaml.safe_dump(short, sort_keys=False, allow_unicode=True)
+    run.summary, run.settings = summary, settings
+    return run
 
 
 def render(run: Run, eigenvalues: Eigenvalues | None = None) -> str:

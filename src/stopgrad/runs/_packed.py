@@ -1,5 +1,6 @@
 """The files of a finished run in memory, so that an object can carry them without a folder."""
 
+import json
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -8,10 +9,12 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import NamedTuple, cast
 
-from stopgrad._utils.files import link_if_equal, whole_file
+from stopgrad._utils.files import link_if_equal, to_json, whole_file
+from stopgrad.runs._anonymous import make_anonymous
 from stopgrad.runs.whereabouts import links_for_copy, links_for_home
 from stopgrad.stored.checkpoint import weights_file
-from stopgrad.stored.exports import export_files
+from stopgrad.stored.exports import DESCRIPTION, WEIGHTS, export_files
+from stopgrad.stored.private_paths import without_paths
 from stopgrad.stored.run import RunFolder
 
 MOST_VECTORS = 2**27
@@ -49,6 +52,24 @@ class PackedRun:
         if links := links_for_copy(folder, None):
             files[folder.places.name] = links
         return cls(files)
+
+    def anonymous(self) -> "PackedRun":
+        """Return the same encoder without anything that tells of its images, or of who made it and where."""
+        here = RunFolder(Path())
+        weights, exported, description = (
+            weights_file(here.checkpoint),
+            here.exported / WEIGHTS,
+            here.exported / DESCRIPTION,
+        )
+        large = {
+            name: self.files[name] for name in (weights.as_posix(), exported.as_posix()) if name in self.files
+        }
+        with PackedRun({name: self.files[name] for name in self.files.keys() - large}).unpacked() as folder:
+            kept = filter(Path.is_file, make_anonymous(folder))
+            files = {file.relative_to(folder.path).as_posix(): file.read_bytes() for file in kept}
+        if (described := self.files.get(name := description.as_posix())) is not None:
+            files[name] = to_json(without_paths(json.loads(described)), indent=2).encode()
+        return PackedRun(files | large)
 
     def write(self, folder: RunFolder) -> None:
         """Write all files, and wait until they are on the disk."""

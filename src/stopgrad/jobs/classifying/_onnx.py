@@ -48,7 +48,9 @@ def export_onnx(model: Model, embedded: EmbeddedImages, path: Path) -> list[str]
     onnx, runtime = require("onnx", "onnx"), require("onnxruntime", "onnx")
     source, part = embedded.source, embedded.part
     loaded, root = source.loaded, folder_of(source.settings)
-    reading = loaded.reading if source.settings.tile else part.reading or loaded.reading
+    reading = source.settings.reading
+    if loaded.reading.range is None and reading.range == "image":  # the same, for the run's 8-bit images
+        reading = reading.but(range=None)
     info = {"mean": loaded.facts.mean, "std": loaded.facts.std, "reading": reading}
     files = [] if root is None else sample_files(part, root)
     with TemporaryDirectory() as folder:
