@@ -28,6 +28,7 @@ FORMS = {
     "title": "Pets, checked, 2024\n\nExported;today\n" + PLAIN.replace(",", ";"),
     "other headings": " File Name ,CLASS\n" + BODY,
     "foreign headings": "Tiere,\nDatei,Klasse\n" + BODY,
+    "padded with NUL": PLAIN.replace("dog", "dog\0", 1),
     "no headings": BODY,
     "joined": PLAIN + PLAIN,
     "backslashes": PLAIN.replace("img/", ".\\img\\"),

@@ -288,6 +288,8 @@ def test_only_validated_categories_of_ecotaxa(labels, image, suffix):
     assert found == "a b - - - -"
     assert "predicted categories for 1 image" in notes
     assert "without a file" not in notes
+    header, _, body = export.partition("\n")
+    assert labels(f"{header.upper().replace('_', '.')}\n{body}")[0] == found
     assert labels(export, label="object_annotation_category_id")[0] == "7 7 - - - -"
 
 

@@ -41,7 +41,7 @@ from stopgrad.labels.tables.spreadsheet import (
     rows_of_records,
     without_classes,
 )
-from stopgrad.labels.tables.table_columns import Columns, Unusable, find_columns, find_header
+from stopgrad.labels.tables.table_columns import Columns, Unusable, find_columns, find_header, heading
 from stopgrad.labels.tables.workbook import read_sheets
 from stopgrad.labels.tools.export import Export, short_names
 from stopgrad.labels.tools.exports import export_in_rows, read_export
@@ -259,8 +259,9 @@ def _add(
     settings: DataSettings,
 ) -> list[str]:  # fmt: skip
     """Do `_read` for rows whose columns are known."""
-    if "asked" in header and header.index("asked") not in columns.places.values():
-        columns.places["asked"] = header.index("asked")
+    keys = list(map(heading, header))
+    if "asked" in keys and keys.index("asked") not in columns.places.values():
+        columns.places["asked"] = keys.index("asked")
     lines, notes = array("q"), columns.notes
     values: dict[str, list[str]] = {role: [] for role in (*columns.places, *columns.marks)}
     for line, cells in rows:

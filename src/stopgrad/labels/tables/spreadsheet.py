@@ -90,12 +90,12 @@ def read_text(path: Place) -> tuple[str, str | None]:
         raise UsageError("not a table of text; save it as CSV")
     text, is_sure = content.decode(encoding, "replace"), found["confidence"] >= _SURE
     is_western = not is_sure and text == content.decode("latin-1") and not _DOUBTFUL.search(text)
-    if not (is_sure or is_western) or "\ufffd" in text:
+    if not (is_sure or is_western) or text != content.decode(encoding, "ignore"):
         raise UsageError(
             f"its encoding is uncertain (perhaps {encoding}), so letters could be wrong; save it as UTF-8 "
             "(in Excel: CSV UTF-8)"
         )
-    return text.replace("\ufeff", "").rstrip("\x1a\0"), "cp1252" if is_western else None
+    return text.replace("\ufeff", "").replace("\0", "").rstrip("\x1a"), "cp1252" if is_western else None
 
 
 def is_json(text: str) -> bool:

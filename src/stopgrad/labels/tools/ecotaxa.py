@@ -10,6 +10,8 @@ from stopgrad.labels.tools.export import Export, prediction_notes
 CATEGORY = "object_annotation_category"
 STATUS, VALIDATED = "object_annotation_status", ("validated", "v")
 _FILE, _OBJECT = "img_file_name", "object_id"
+_HIERARCHY, _PARENT = "object_annotation_hierarchy", "object_annotation_parent_category"
+HEADINGS = (CATEGORY, STATUS, _FILE, _OBJECT, _HIERARCHY, _PARENT, f"{CATEGORY}_id")
 _TYPES = {"[t]", "[f]", ""}
 """The cells of the line below the headings, which says whether a column is text."""
 
@@ -52,6 +54,6 @@ def read_ecotaxa(
 
 def _lineage(row: Mapping[str, str]) -> tuple[str, ...]:
     """Return the name of a category, and then its ancestors, or whatever else the export has to tell it."""
-    above = row.get("object_annotation_hierarchy", "").split(">")[-2::-1]
-    other = row.get("object_annotation_parent_category") or row.get(f"{CATEGORY}_id", "")
+    above = row.get(_HIERARCHY, "").split(">")[-2::-1]
+    other = row.get(_PARENT) or row.get(f"{CATEGORY}_id", "")
     return row[CATEGORY], *filter(None, above or [other])

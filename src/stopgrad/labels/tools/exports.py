@@ -16,6 +16,11 @@ from stopgrad.labels.tools.export import Export
 from stopgrad.labels.tools.qupath import read_measurements
 
 _USUAL_NAMES = ("metadata.csv", "metadata.tsv", "metadata.jsonl")
+_SPELLINGS = {
+    heading(name): name
+    for name in (*ecotaxa.HEADINGS, *label_studio.OF_ANNOTATION, "id", via.ATTRIBUTES, "filename")
+}
+"""The tools' own headings, since other programs change their case or punctuation."""
 
 
 def is_found_by_itself(path: str, settings: DataSettings) -> bool:
@@ -83,8 +88,9 @@ def export_in_rows(name: str, rows: Iterator[Row], settings: DataSettings) -> Ex
     """Do `read_export` for the rows of a table."""
     if not settings.options.tools:
         return None
-    for _, header in islice(rows, TITLES):
-        records = ((line, dict(zip(header, cells, strict=False))) for line, cells in rows if cells != header)
+    for _, titles in islice(rows, TITLES):
+        header = [_SPELLINGS.get(heading(title), title) for title in titles]
+        records = ((line, dict(zip(header, cells, strict=False))) for line, cells in rows if cells != titles)
         if ecotaxa.CATEGORY in header:
             named = (settings.image, settings.label, settings.group_column, settings.batch_column)
             columns = {one.casefold() for one in named if one}
@@ -92,10 +98,10 @@ def export_in_rows(name: str, rows: Iterator[Row], settings: DataSettings) -> Ex
                 header, rows, settings.label, columns, alone=settings.labels is not None
             )
         if name.lower() == roboflow.TABLE and header[:1] == ["filename"]:
-            return roboflow.read_classes(header, rows)
+            return roboflow.read_classes(titles, rows)
         if {*label_studio.OF_ANNOTATION, "id"} <= set(header):
             return label_studio.read_annotations(records, settings.label, partial(_has_other_role, settings))
-        if via.ATTRIBUTES in header and "filename" in map(heading, header):
+        if via.ATTRIBUTES in header and "filename" in header:
             return via.read_via(records, settings.label)
         if export := read_measurements(header, records):
             return export._replace(label=settings.label or export.label)

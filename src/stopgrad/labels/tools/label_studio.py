@@ -135,7 +135,9 @@ def read_annotations(
     for line, row in rows:
         lines.setdefault(task := str(row.get("id", line)), line)
         cells = {
-            name: cell for name, cell in row.items() if name not in _BOOKKEEPING and cell not in (None, "")
+            name: cell
+            for name, cell in row.items()
+            if spelling(name).replace(" ", "_") not in _BOOKKEEPING and cell not in (None, "")
         }
         first.setdefault(task, cells)
         if row.get("annotation_id") in (None, "", "NA", "nan"):

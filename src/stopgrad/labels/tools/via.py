@@ -27,7 +27,7 @@ def read_via(rows: Iterable[Record], named: str | None) -> Export:
         except (ValueError, AttributeError):
             raise UsageError(f"line {line}: its {ATTRIBUTES} are no JSON object") from None
         questions |= {name: None for name, cell in answers.items() if cell}
-        records.append((line, answers | {"filename": row.get("filename", row.get("#filename"))}))
+        records.append((line, answers | {"filename": row.get("filename")}))
     if not questions:
         raise UsageError("has no file attributes, and regions do not label a whole image")
     label = only_field(list(questions), None if named == ATTRIBUTES else named, LABELS)
