@@ -112,7 +112,6 @@ nav:
           - reference/monitor.md
           - reference/processes.md
       - reference/formats.md
-      - reference/compatibility.md
       - reference/glossary.md
   - Measurements:
       - measurements/cascade.md

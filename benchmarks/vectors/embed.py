@@ -107,7 +107,11 @@ def main() -> None:
             ratios = [a / b for a, b in zip(next(iter(seconds.values())), own, strict=True)]
             lines.append([title, name, f"{count / median(own):,.1f}", spread(ratios)])
 
-    ways: dict[str, Any] = {"timm loop": timm_loop, "embed": embed, "embed --fast": partial(embed, fast=True)}
+    ways: dict[str, Any] = {
+        "timm loop": timm_loop,
+        "embed": embed,
+        "embed --fast-decode": partial(embed, fast=True),
+    }
     vectors: dict[tuple[int, str], torch.Tensor] = {}
 
     def on_large(size: int, name: str) -> None:

@@ -18,7 +18,7 @@ from stopgrad.networks.descriptions import input_of
 from stopgrad.networks.encoders import EncoderSettings
 from stopgrad.networks.hub import locate
 from stopgrad.networks.weight_files import file_in, read_weights
-from stopgrad.networks.weights import fill, timm_weights
+from stopgrad.networks.weights import fill_checked, timm_weights
 
 SIDE = 32
 
@@ -45,7 +45,7 @@ def stirred(net):
 @torch.no_grad()
 def check(path, encoder, features, channels=3):
     """The encoder filled from a path computes ``features``; returns what was said."""
-    says = fill(path, encoder, read_weights(file_in(path) if path.is_dir() else path))
+    says = fill_checked(path, encoder, read_weights(file_in(path) if path.is_dir() else path))[0]
     x = torch.randn(2, channels, SIDE, SIDE)
     torch.testing.assert_close(encoder(x), features(x).flatten(1), rtol=1e-5, atol=1e-5)
     return says
@@ -99,7 +99,7 @@ def test_dinov2_of_transformers(tmp_path):
     net = transformers.Dinov2Model(config).eval()
     net.save_pretrained(tmp_path)
     encoder = encoder_in(tmp_path, size=28)
-    fill("a", encoder, read_weights(file_in(tmp_path)))
+    fill_checked("a", encoder, read_weights(file_in(tmp_path)))
     x = torch.randn(2, 3, 28, 28)
     with torch.no_grad():
         torch.testing.assert_close(encoder(x), net(x).last_hidden_state[:, 0], rtol=1e-5, atol=1e-5)
@@ -113,7 +113,7 @@ def test_other_channels_and_sizes_are_timms():
     overlay = {"state_dict": net.state_dict(), "input_size": (3, 48, 48), "num_classes": 0}
     theirs = create(pretrained=True, pretrained_cfg_overlay=overlay, in_chans=1, img_size=SIDE)
     ours = encoder_of(f"timm/{name}(depth=1)", channels=1)
-    fill("a", ours, net.state_dict())
+    fill_checked("a", ours, net.state_dict())
     for key, w in theirs.state_dict().items():
         torch.testing.assert_close(ours.body.state_dict()[key], w, msg=key)
 
@@ -142,7 +142,7 @@ def test_a_misfit_changes_nothing_and_names_the_first(tmp_path):
         (deeper, "has 80 keys that resnet18 does not have"),
     ):
         with pytest.raises(UsageError, match=says):
-            fill("a.pth", encoder, wrong)
+            fill_checked("a.pth", encoder, wrong)
     assert all(torch.equal(w, before[key]) for key, w in encoder.body.state_dict().items())
 
 
@@ -208,7 +208,7 @@ def test_no_network_is_chosen_that_has_the_same_shapes_but_other_features(kind, 
 def test_published_weights_give_the_features_of_their_own_library(model, size):
     """Downloads about 240 MB."""
     encoder = encoder_in(f"hf:{model}", size)
-    fill(model, encoder, read_weights(file_in(locate(f"hf:{model}"))))
+    fill_checked(model, encoder, read_weights(file_in(locate(f"hf:{model}"))))
     x = torch.randn(1, 3, size, size, dtype=torch.float64)
     with torch.no_grad():
         theirs = transformers.AutoModel.from_pretrained(model).double().eval()(x).pooler_output.flatten(1)

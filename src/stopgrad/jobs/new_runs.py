@@ -19,17 +19,12 @@ def resumes(asked: bool, out: str | Path | None) -> bool:
 
 
 def new_folder(data: str, method: str, seed: int) -> Path:
-    """Return the first of `run_names` that is free."""
+    """Return the first of `each_run_name` that is free."""
     return next(path for path in each_run_name(data, method, seed) if not path.exists())
 
 
-def run_names(data: str, method: str, seed: int) -> list[Path]:
-    """Return the folders that a run without ``out`` may get, the first choice first."""
-    return list(each_run_name(data, method, seed))
-
-
 def each_run_name(data: str, method: str, seed: int) -> Iterator[Path]:
-    """Yield the `run_names`. They are thousands, and the first few are mostly enough."""
+    """Yield the folders that a run without ``out`` may get, the first choice first."""
     stem = f"{Path(data).resolve().name}-{method}-{seed}"
     if WINDOWS:  # hf:NAME and patterns of shards have characters that it forbids
         stem = re.sub(r'[<>:"|?*]', "-", stem)

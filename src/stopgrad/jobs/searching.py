@@ -12,7 +12,6 @@ from torch import Tensor, nn
 from stopgrad._utils.paths import local_input
 from stopgrad._utils.progress import display
 from stopgrad._utils.results import TableResult
-from stopgrad.classifiers.neighbours import Index
 from stopgrad.data.decoding.reading import Reading
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.pictures import pixels_of
@@ -137,11 +136,6 @@ def query_reading(source: ImageSource, file: str | IO[bytes] | None = None) -> R
     if file is not None and (bands := bands_like(file, source.images.part, source.settings)):
         return reading.but(bands=tuple(bands))
     return reading
-
-
-def matches(embedded: EmbeddedImages, index: Index, query: Tensor, count: int) -> list[dict[str, Any]]:
-    """Return the ``matches`` of `search` for a vector (D,)."""
-    return _named(embedded, index.search(query, count))
 
 
 def _named(embedded: EmbeddedImages, found: list[tuple[int, float]]) -> list[dict[str, Any]]:

@@ -297,11 +297,6 @@ def _lacking(
     return lacking
 
 
-def fill(source: object, encoder: Encoder, weights: Mapping[str, Tensor]) -> str:
-    """Do `fill_checked`, and return its first line."""
-    return fill_checked(source, encoder, weights)[0]
-
-
 def fill_checked(
     source: object, encoder: Encoder, weights: Mapping[str, Tensor], choose_bands: bool = True
 ) -> tuple[str, tuple[str, ...]]:

@@ -5,16 +5,15 @@ import os
 import re
 import shutil
 from collections.abc import Iterator
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from itertools import chain
 from pathlib import Path, PureWindowsPath
 from typing import Any
 
-from filelock import FileLock
-
 from stopgrad import jobs
 from stopgrad._utils.files import write_text
+from stopgrad._utils.locks import file_lock
 from stopgrad._utils.paths import local_input, local_output
 from stopgrad._utils.progress import phase
 from stopgrad.adaptation.request import Names, settings_for, sources_of
@@ -132,9 +131,8 @@ class NewRun:
         self.begin()
         folder = RunFolder(self.out)
         with ExitStack() as stack:
-            waiting = phase("Waiting for another command", kept=False)
-            with waiting, suppress(NotImplementedError, OSError):  # some file systems have no locks
-                stack.enter_context(FileLock(self.out / ".lock"))
+            with phase("Waiting for another command", kept=False):
+                stack.enter_context(file_lock(self.out / ".lock"))
             if self.is_finished:
                 return
             if folder.config.exists():

@@ -199,11 +199,6 @@ def outcome_at(row: Row, scale: str) -> str:
     return NOT_BEGUN if row.experiment.trains else NONE
 
 
-def on_photographs(row: Row) -> str:
-    """Return `outcome_at` for photographs."""
-    return outcome_at(row, "photographs")
-
-
 def seeds(row: Row) -> str:
     """Return the number of seeds with which the arms were run."""
     found = {seed for arm in row.records.values() for seed in arm if seed is not None}
