@@ -5,21 +5,21 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 import torch
-from sklearn.linear_model import Ridge
-from sklearn.model_selection import cross_val_predict
 from torch import nn
 
+from stopgrad._utils.resize import Resize
+from stopgrad.adaptation.guesses import LabelledPart
 from stopgrad.classifiers.classifier import fit_classes
 from stopgrad.classifiers.labels import Labels, lots_of
 from stopgrad.classifiers.space import Space
 from stopgrad.classifiers.trust import assess
+from stopgrad.data.borders import is_cut_off
 from stopgrad.data.sources import ArrayPart
 from stopgrad.data.views import Views
-from stopgrad.jobs.finetuning.window import best_window, held_out_error
+from stopgrad.jobs.finetuning.window import best_window
 from stopgrad.jobs.finetuning.withheld import withheld, without
 from stopgrad.labels.record.known import KnownLabels
 from stopgrad.methods.self_training import SelfTraining
-from stopgrad.networks.encoders import EncoderSettings
 from stopgrad.training.finetuning.comparison import Comparison
 from stopgrad.training.finetuning.curriculum import Curriculum
 from stopgrad.training.finetuning.focus import REST, focus
@@ -28,6 +28,7 @@ from stopgrad.training.finetuning.training_set import TrainingSet
 COUNT = 300
 ROWS = np.arange(COUNT)
 NOWHERE = ROWS < 0
+SQUEEZED = Resize(fit="squeeze")
 
 
 def known_of(index, random=NOWHERE, groups=None, learned=NOWHERE):
@@ -152,26 +153,37 @@ def test_early_steps_see_only_images_that_have_a_class():
     assert torch.equal(batch.labels, training_set.labels[batch.index])
 
 
-@pytest.mark.parametrize(("place", "crop"), [(slice(18, 22), 0.6), (slice(0, 4), None)])
-def test_the_window_shrinks_only_if_the_classes_show_in_the_middle(place, crop):
-    random, classes = torch.Generator().manual_seed(0), torch.arange(COUNT) % 2
-    images = torch.randint(200, (COUNT, 1, 1, 1), generator=random, dtype=torch.uint8).repeat(1, 1, 40, 40)
+def spots(classes, at_the_edge=NOWHERE):
+    """Images whose class is the brightness of a spot, in a frame that tells nothing."""
+    random = torch.Generator().manual_seed(0)
+    images = torch.randint(90, 110, (COUNT, 1, 1, 1), generator=random, dtype=torch.uint8).repeat(
+        1, 1, 40, 40
+    )
     images[..., 6:34, 6:34] = 100
-    if crop is None:
-        images[:] = torch.randint(95, 105, images.shape, generator=random, dtype=torch.uint8)
-    images[classes == 1, :, place, place] += 50
+    images[classes == 0, :, 18:22, 18:22], images[classes > 0, :, 18:22, 18:22] = 150, 200
+    images[at_the_edge, :, :4, :4] = 250
+    return LabelledPart(ArrayPart(images, None, list(map(str, ROWS))), classes)
+
+
+def window_for(*folders, resize=SQUEEZED):
     encoder = nn.Sequential(nn.AdaptiveAvgPool2d(1), nn.Flatten())
-    encoder.settings, encoder.image_size = EncoderSettings(name="convnet-s"), 20
-    facts = SimpleNamespace(mean=(0.5,), std=(0.2,))
-    window = best_window(ArrayPart(images, None, list(map(str, ROWS))), ROWS, classes, encoder, facts)
-    assert (window and window.crop) == crop
+    encoder.image_size = 20
+    return best_window(folders, resize, encoder, SimpleNamespace(mean=(0.5,), std=(0.2,)))
 
 
-def test_the_error_of_a_window_is_that_of_leaving_each_image_out():
-    vectors, classes = torch.randn(30, 5, generator=torch.Generator().manual_seed(0)), torch.arange(30) % 3
-    scaled, targets = ((vectors - vectors.mean(0)) / vectors.std(0)).numpy(), np.eye(3)[classes] - 1 / 3
-    predicted = cross_val_predict(Ridge(3, fit_intercept=False), scaled, targets, cv=30)
-    assert held_out_error(vectors, classes) == pytest.approx(((predicted - targets) ** 2).sum(1).mean(), 1e-4)
+def test_a_window_is_chosen_for_classes_in_the_middle_and_notices_content_outside():
+    window = window_for(spots(ROWS % 2))
+    assert window.crop == 0.6
+    assert window_for(spots(ROWS % 2), resize=window) == window
+    later = spots(ROWS % 2, ROWS < 6).part.images
+    assert [is_cut_off(image, window) for image in later] == (ROWS < 6).tolist()
+
+
+def test_no_window_is_used_if_a_rare_class_or_another_folder_shows_at_the_edge():
+    rare, usual = spots(np.where(ROWS < 6, 2, ROWS % 2), ROWS < 6), spots(ROWS % 2)
+    unlabelled = spots(ROWS % 2, ROWS < 100)._replace(classes=np.full(COUNT, -1))
+    assert window_for(rare) == window_for(usual, unlabelled) == SQUEEZED
+    assert window_for(rare, resize=window_for(usual)) == SQUEEZED
 
 
 @pytest.mark.parametrize(("label", "towards"), [(-1, 0), (1, 1)])

@@ -43,6 +43,9 @@ class Resize(Frozen):
     edges. squeeze keeps all of it and changes its proportions."""
     trim: Border = NO_BORDER
     """Percent of the image that is cut off first: at the top, the bottom, the left and the right."""
+    outside: tuple[float, float] | None = None
+    """How much an image may show outside the crop, relative to the inside, before it counts as cut off: at
+    its strongest spot, and on average. finetune measures this. null: images are not checked."""
 
     @field_validator("trim")
     @classmethod
@@ -51,7 +54,7 @@ class Resize(Frozen):
 
     def __repr_args__(self) -> Iterable[tuple[str | None, Any]]:
         # the keys of saved vectors are made from this text, and those of release 0.3 must stay valid
-        unused = (("fit", "crop"), ("trim", NO_BORDER))
+        unused = (("fit", "crop"), ("trim", NO_BORDER), ("outside", None))
         return [field for field in super().__repr_args__() if field not in unused]
 
     def before_trim(self, size: int) -> int:

@@ -2,6 +2,7 @@
 
 import hashlib
 import time
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 
@@ -12,6 +13,7 @@ from stopgrad._utils.resize import NO_BORDER
 from stopgrad.adaptation._versions import rule_options
 from stopgrad.adaptation.features import Cache, Features, make_views, pool_of
 from stopgrad.adaptation.framing import Framing, find_focus, find_trim
+from stopgrad.adaptation.guesses import LabelledPart, contradicted
 from stopgrad.adaptation.overhead import measure_overhead
 from stopgrad.adaptation.plan import HALF, Plan
 from stopgrad.adaptation.rule import Traits
@@ -86,6 +88,8 @@ class AdaptInputs:
         with phase("Looking at the images", kept=False):
             if frames and given.focus is None and not (given.fast or self.found[0].is_patches):
                 focus = find_focus(data.train, given.resize)
+                if any(focus) and self._contradicted(["focus"], given.but(focus=focus)):
+                    focus = NO_BORDER
             paces = [self._pace(number) for number in range(len(self.found))]
             pool = pool_of(data, given)
             overhead = measure_overhead(data, list(self._loaded.values()), self.fabric)
@@ -140,10 +144,20 @@ class AdaptInputs:
                 "start again with another --out"
             )
         guessed = traits.ignored(settings)
+        for name in cache.once("contradicted", partial(self._contradicted, guessed, settings, sources)):
+            del guessed[name]
         published = self._published(settings)
         features = Features(sources, published, self.dataset, settings, guessed, self.passes, cache)
         features.restore_damaged()
         return features, traits
+
+    def _contradicted(
+        self, guesses: Collection[str], settings: AdaptSettings, sources: Sequence[Source] = ()
+    ) -> list[str]:
+        """Return the guesses by which a class of the training images loses."""
+        if settings.choose_by == "rule" or (examples := LabelledPart.of(self.dataset.probe)) is None:
+            return []
+        return sorted(contradicted(guesses, [examples], settings.resize, settings.focus, sources))
 
     def _published(self, settings: AdaptSettings) -> Source | None:
         """Load the frozen network for its own vector.

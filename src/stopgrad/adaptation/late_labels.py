@@ -10,6 +10,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from stopgrad.adaptation.guesses import LabelledPart
 from stopgrad.classifiers.labels import RANDOM
 from stopgrad.data.assemble import grouped
 from stopgrad.data.sources import AllImages, DataSettings
@@ -78,6 +79,11 @@ class LateLabels:
                 "label more images"
             )
         return rows
+
+    def examples(self) -> LabelledPart:
+        """Return the images with the labels that the head learns from."""
+        labels = self.labels.where(~self.held & ~self.sample, -1)
+        return LabelledPart(self.found.images, labels.numpy(), self.groups)
 
     def pass_on(self, folder: RunFolder) -> DataSettings:
         """Do `pass_labels_on` with the test part."""

@@ -11,12 +11,14 @@ from stopgrad._utils.progress import display
 from stopgrad._utils.shell import quote
 from stopgrad.adaptation.features import Cache
 from stopgrad.adaptation.fit import fit
+from stopgrad.adaptation.guesses import BORDERS, in_words
 from stopgrad.adaptation.inputs import AdaptInputs
 from stopgrad.adaptation.plan import REST, Plan, risks
 from stopgrad.adaptation.results import finish
 from stopgrad.adaptation.stream import views_left_out
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.data.describe import describe
+from stopgrad.runs.fabric import Fabric
 from stopgrad.runs.folder import run_logger
 from stopgrad.runs.images import as_it_began, check_ended, log_read, store_splits, what_was_read
 from stopgrad.runs.memory import freed_memory_kept
@@ -42,11 +44,16 @@ def plan(settings: AdaptSettings, seconds: float | None) -> dict[str, Any]:
 
 
 def run(
-    settings: AdaptSettings, folder: RunFolder, seconds: float | None, temporary: bool = False
+    settings: AdaptSettings,
+    folder: RunFolder,
+    seconds: float | None,
+    temporary: bool = False,
+    fabric: Fabric | None = None,
 ) -> dict[str, Any]:
     """Adapt, or continue the run in ``folder``, whose settings these must then be.
 
-    A ``temporary`` folder will be deleted, so a stop gives no advice to resume.
+    A ``temporary`` folder will be deleted, so a stop gives no advice to resume. The processes of ``fabric``
+    take part, by default all.
 
     Returns:
         The summary; an empty dictionary in all processes but the first.
@@ -55,7 +62,8 @@ def run(
         UsageError: for bad input, or if the images of a resumed run have changed.
         PeerLost: if another process has ended.
     """
-    fabric = launch(settings)
+    fabric = fabric or launch(settings)
+    given = [name for name in sorted(BORDERS) if any(getattr(settings, name) or ())]
     resumed, ended = fabric.broadcast((folder.config.exists(), folder.summary.exists()))
     if resumed and ended:
         with peers(fabric):
@@ -81,6 +89,7 @@ def run(
             for line in (*inputs.notes, *said):
                 log.info("%s", line)
         began = cache.once("began", time.time)
+        given = cache.once("given", lambda: [] if resumed else given)
         features, traits = inputs.features(settings, cache)
         finishing = cache.once("finishing", lambda: REST if resumed else planned.finishing)
         required = cache.once("required", lambda: (settings.images or 0) if resumed else planned.required)
@@ -95,8 +104,10 @@ def run(
             fitted = fit(features, traits)
             left_out = views_left_out(features)
             notes = [*missing, *risks(settings, inputs.found[0]), *shortfall]
+            if dropped := traits.ignored(settings).keys() - features.guessed.keys():
+                notes.append(f"{in_words(dropped).capitalize()}.")
             notes += _deadline_notes(settings, left_out)
-            fitted.about.update(traits=traits._asdict(), notes=notes, views_left_out=left_out)
+            fitted.about.update(traits=traits._asdict(), notes=notes, views_left_out=left_out, given=given)
             first = inputs.found[0]
             published = None if first.is_patches or settings.brief else first.published
             summary = finish(features, fitted, published, folder, started, seconds, began)

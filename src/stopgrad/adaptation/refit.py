@@ -18,9 +18,11 @@ import torch
 from torch import Tensor
 
 from stopgrad._utils.files import to_json, whole_folder, write_text
-from stopgrad._utils.progress import phase
+from stopgrad._utils.progress import note, phase
+from stopgrad.adaptation.guesses import in_words
 from stopgrad.adaptation.labels import NONE, LabelMap, Stretch, fit_labels, save_label_map
 from stopgrad.adaptation.late_labels import LateLabels
+from stopgrad.adaptation.readapt import adapt_without, wrong_guesses
 from stopgrad.classifiers.labels import RANDOM
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.sources import Dataset, DataSettings, Part, Skipped, load_dataset
@@ -40,7 +42,7 @@ from stopgrad.labels.record.record import Record
 from stopgrad.networks.adapted import Adapted
 from stopgrad.runs.folder import run_logger
 from stopgrad.runs.images import log_read, store_splits
-from stopgrad.runs.loading import LoadedRun
+from stopgrad.runs.loading import LoadedRun, load_run
 from stopgrad.runs.results import THUMBNAIL, save_embedding, save_export, write_summary
 from stopgrad.runs.seen_labels import inherited, keep_inherited, recognised
 from stopgrad.runs.whereabouts import links_for_home, write_settings
@@ -89,6 +91,11 @@ def run(
         late = LateLabels.read(loaded, _record(loaded, data, changed, labels))
     # the vectors that only this command computes outlast a stop, since they may take long
     unfinished = out.resolve().with_name(f".{out.resolve().name}-vectors")
+    parent, dropped = loaded.folder.path, wrong_guesses(loaded, [late.examples()])
+    if dropped:
+        note(f"adapting again: {in_words(dropped)}")
+        adapt_without(dropped, loaded, data, again := RunFolder(unfinished / "readapted"))
+        loaded = load_run(again.path, loaded.embedder.device.type, "fp32")
     prefix = f".{out.resolve().name}-refit-"
     for killed in out.resolve().parent.glob(glob.escape(prefix) + "[0-9a-f]" * 12):
         shutil.rmtree(killed, ignore_errors=True)
@@ -100,7 +107,7 @@ def run(
         vectors.recognise(None)
         vectors.complete(torch.nonzero(late.labels >= 0)[:, 0].numpy())
         with phase("Solving the head"):
-            refit = Refit.solve(loaded, late, vectors)
+            refit = Refit.solve(loaded, late, vectors, parent, dropped)
         dataset = refit.annotated(dataset)
         log_read(dataset, show=False)
         settings = loaded.settings.but(data=stored.but(labels=str(RunFolder(out.resolve()).label_table)))
@@ -136,6 +143,7 @@ class Refit:
         change: the matrix (K, K) from the old run's vectors to the new ones.
         taught: the rows of the images that it was solved on.
         seen: bool (N,), the images whose labels have shaped the new encoder.
+        parent, dropped: the run that the user has named, and its wrong guesses. ``old`` is without these.
     """
 
     old: Run
@@ -145,9 +153,13 @@ class Refit:
     change: Tensor
     taught: Tensor
     seen: Tensor
+    parent: Path
+    dropped: frozenset[str]
 
     @classmethod
-    def solve(cls, loaded: LoadedRun, late: LateLabels, vectors: FullVectors) -> "Refit":
+    def solve(
+        cls, loaded: LoadedRun, late: LateLabels, vectors: FullVectors, parent: Path, dropped: frozenset[str]
+    ) -> "Refit":
         """Undo the old run's labels, and fit the new ones."""
         old, rows = Run(loaded.folder.path), late.taught(torch.from_numpy(vectors.known))
         undo = torch.eye(loaded.encoder.width, dtype=torch.float64)
@@ -160,7 +172,7 @@ class Refit:
         seen = recognised(earlier, loaded, late.record.settings, vectors.part)
         if solved.about["labels_used"]:
             seen[rows] = True
-        return cls(old, late, vectors, solved, undo @ solved.matrix.double(), rows, seen)
+        return cls(old, late, vectors, solved, undo @ solved.matrix.double(), rows, seen, parent, dropped)
 
     @property
     def is_flattered(self) -> bool:
@@ -223,7 +235,8 @@ class Refit:
         if self.is_flattered:
             scores = {}
         return {
-            "from": str(self.old.path),
+            "from": str(self.parent),
+            "dropped": sorted(self.dropped),
             "labels": len(self.taught),
             "held_out": int((self.late.held & (self.late.labels >= 0)).sum()),
             "random": int(self.late.sample.sum()),
@@ -239,6 +252,8 @@ class Refit:
             about["held_out"]
         )
         yield f"The head was solved again with {counted(about['labels'], 'label')}{held}."
+        if self.dropped:
+            yield f"{in_words(self.dropped).capitalize()}."
         if about["random"]:
             yield f"It has not seen {counted(about['random'], 'random image')}, on which classify tests it."
         elif self.late.known.labels.labelled_as(RANDOM)[self.taught.numpy()].any():

@@ -92,11 +92,11 @@ class Traits(NamedTuple):
         if settings.ignore is not None:
             return {}
         if not rule_options(settings).blends_choices:
-            return dict.fromkeys(self.symmetries, 1.0)
+            return {name: 1.0 for name in self.symmetries if name not in settings.matters}
         rotation = float(np.interp(self.rotation, *TURNED))
         # things that lie in any direction can mostly lie on either side
         shares = {"rotation": rotation, "flip": max(rotation, float(np.interp(self.flip, *MIRRORED)))}
-        return {name: share for name, share in shares.items() if share}
+        return {name: share for name, share in shares.items() if share and name not in settings.matters}
 
 
 def weight_of(layers: Mixture, source: int, family: Family, layer: str, alignment: float = 0.0) -> float:

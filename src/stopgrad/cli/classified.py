@@ -90,6 +90,8 @@ def _facts(result: dict[str, Any]) -> dict[str, str]:
             f"the cheap encoder: {by['cheap']:,}, the full one: {by['full']:,} (all with --exact)"
         )
     facts["flags"] = f"unfamiliar images: {result['unfamiliar']:,}, doubtful labels: {result['doubtful']:,}"
+    if result["cut_off"]:
+        facts["flags"] += f", images with content that was cut off: {result['cut_off']:,}"
     facts |= {key: result[key] for key in ("maps", "classifier", "onnx") if result[key]}
     if exported := result.get("onnx_model"):
         facts["onnx"] += f" ({_exported(exported, bool(result['classes']))})"

@@ -47,6 +47,8 @@ class AdaptSettings(StoredSettings):
     """The networks, the main one first. Empty: the default ones."""
     ignore: tuple[str, ...] | None = None
     """What does not matter in the images. null: guessed from them."""
+    matters: tuple[Literal["rotation", "flip"], ...] = ()
+    """What is never guessed not to matter. refit and finetune set it if labels contradict a guess."""
     choose_by: Literal["auto", "rule"] = "auto"
     """auto: any labels choose and improve the head. rule: labels are used for the report alone."""
     layers: Layers | None = None

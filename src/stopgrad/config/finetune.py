@@ -1,17 +1,17 @@
 """The default settings of `stopgrad finetune`, from the run that teaches it."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Any
 
-from stopgrad._utils.resize import Resize
+from stopgrad._utils.resize import NO_BORDER, Resize
 from stopgrad.config import auto
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.config.inspection import inspect_weights
 from stopgrad.config.layers import section
 from stopgrad.config.parse import merge
 from stopgrad.config.schema import RunSettings, validate
-from stopgrad.data.invariances import ignoring, read_ignored
+from stopgrad.data.invariances import ignoring, keeping, read_ignored
 from stopgrad.data.sources import DataSettings
 from stopgrad.errors import UsageError
 from stopgrad.networks import stages
@@ -28,7 +28,7 @@ Nested = Mapping[str, Any]
 
 def settings_for(
     teacher: RunSettings | AdaptSettings, run: Path, ignored: tuple[str, ...], data: DataSettings,
-    work: float, changes: Nested,
+    work: float, changes: Nested, dropped: Collection[str] = (),
 ) -> RunSettings:  # fmt: skip
     """Return the settings of a fine-tuning, for one epoch unless ``changes`` say otherwise.
 
@@ -38,6 +38,7 @@ def settings_for(
         data: the images, as that run reads them.
         work: see `RunSettings.work`.
         changes: the user's settings, with ``ignore`` and ``stages`` among them.
+        dropped: the run's guesses that do not hold: "flip", "rotation" or "trim".
 
     Raises:
         UsageError: for a wrong setting, or weights that cannot be found.
@@ -50,6 +51,8 @@ def settings_for(
         network = _continued(run, changes.get("stages"))
     else:
         network = _small(teacher, work, changes)
+    if "trim" in dropped:
+        network = merge(network, {"encoder": {"resize": {"trim": NO_BORDER}}})
     common: dict[str, Any] = {
         "method": "supervised",
         "self_training": {},
@@ -75,16 +78,20 @@ def settings_for(
     if "name" in section(own, "encoder"):  # `_small` has completed it
         own = merge(own, {"encoder": {"name": network["encoder"]["name"]}})
     settings = validate(merge(merge(common, network), own))
-    if "views" not in changes and (views := settings.make_views()) != views.for_middles():
-        settings = settings.but(views=views.for_middles())  # the images are loaded as the encoder frames them
-    names = read_ignored(changes["ignore"]) if "ignore" in changes else ignored
+    names = read_ignored(changes["ignore"]) if "ignore" in changes else set(ignored).difference(dropped)
+    if "views" not in changes:
+        # the images are loaded as the encoder frames them, and any --ignore replaces the run's symmetries
+        views = keeping(
+            settings.make_views().for_middles(), ("flip", "rotation") if "ignore" in changes else dropped
+        )
+        settings = settings if views == settings.make_views() else settings.but(views=views)
     return settings.but(views=ignoring(settings.make_views(), names)) if names else settings
 
 
 def for_window(window: Resize, whole: RunSettings) -> Nested:
-    """Return the changes for a network that sees only a window. A ResNet gets fewer, but finer pixels."""
+    """Return the changes for another window. A ResNet that had none gets fewer, but finer pixels."""
     changes: dict[str, Any] = {"encoder": {"resize": window.model_dump()}}
-    if stages.has_stages(whole.encoder.name):
+    if stages.has_stages(whole.encoder.name) and whole.encoder.resize.outside is None:
         changes["view_size"] = 8 * round(whole.view_size * window.crop**0.5 / 8)
     return changes
 

@@ -7,8 +7,9 @@ Shapes: N images, C channels, H W pixels, S side.
 
 import torch
 from torch import Tensor
+from torch.nn.functional import adaptive_avg_pool2d
 
-from stopgrad._utils.resize import NO_BORDER, Border
+from stopgrad._utils.resize import NO_BORDER, Border, Resize, trimmed
 
 NOISE, NOISE_SHARE = 8, 1 / 16
 """Differences from the background that are not content: at most so many levels of 255, and at most this share
@@ -19,6 +20,8 @@ TAIL, ROOM = 0.1, 0.75
 """Share of the content on each side that is not its core, and the room around it in widths of that core."""
 WORTHWHILE = 0.7
 """A border counts only if it leaves less than this share of the area."""
+CELLS = 20
+"""Side of the grid on which the inside of a crop is compared with its outside."""
 
 
 def content(image: Tensor) -> Tensor:
@@ -40,6 +43,31 @@ def empty_border(image: Tensor) -> Border:
 def loses_content(image: Tensor, trim: Border) -> bool:
     """Return whether a uint8 image (C, H, W) has content in the border ``trim``."""
     return any(trim) and any(empty < cut for empty, cut in zip(empty_border(image), trim, strict=True))
+
+
+def beyond_crop(image: Tensor, crop: float) -> tuple[float, float]:
+    """Return how much a uint8 image (C, H, W) shows outside a middle square, relative to the inside.
+
+    The square has the share ``crop`` of the shorter side. The figures compare the largest differences from
+    the background, and their root mean squares.
+    """
+    cells, sides = adaptive_avg_pool2d(image.float(), CELLS), image.shape[1:]
+    from_middle = (torch.arange(CELLS) + 0.5 - CELLS / 2).abs()
+    rows, columns = (from_middle <= max(0.5, CELLS / 2 * crop * min(sides) / side) for side in sides)
+    if (is_inside := rows[:, None] & columns).all():
+        return 0.0, 0.0
+    difference = (cells - cells[:, ~is_inside].median(1).values[:, None, None]).abs().amax(0)
+    outer, inner = difference[~is_inside], difference[is_inside]
+    mean = outer.square().mean().sqrt() / (inner.square().mean().sqrt() + NOISE)
+    return float(outer.max() / (inner.max() + NOISE)), float(mean)
+
+
+def is_cut_off(image: Tensor, resize: Resize) -> bool:
+    """Return whether a uint8 image (C, H, W) has content in its trim, or too much beyond its crop."""
+    if resize.outside is None or resize.fit != "crop":
+        return loses_content(image, resize.trim)
+    shown = beyond_crop(trimmed(image, resize.trim), resize.crop)
+    return loses_content(image, resize.trim) or any(map(float.__gt__, shown, resize.outside))
 
 
 def outskirts(images: Tensor) -> Border:

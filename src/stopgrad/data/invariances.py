@@ -1,7 +1,7 @@
 """What does not matter in a user's images (``--ignore``), as operations of the views."""
 
 import math
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from stopgrad.data.augment import (
     Affine,
@@ -11,6 +11,7 @@ from stopgrad.data.augment import (
     Grayscale,
     HorizontalFlip,
     QuarterTurns,
+    RandomResizedCrop,
     Tint,
 )
 from stopgrad.data.augment.op import Sometimes
@@ -65,6 +66,38 @@ def partly_ignoring(views: Views, shares: Mapping[str, float]) -> Views:
         if isinstance(op, Sometimes) and shares[name]
     ]
     return _with(views, more)
+
+
+def named_in(views: Views) -> frozenset[str]:
+    """Return the names that `ignoring` has added to views."""
+    return frozenset(
+        name for name, ops in _operations(views.size).items() if all(op in views.first for op in ops)
+    )
+
+
+def symmetries_in(views: Views) -> frozenset[str]:
+    """Return whether views are mirrored or turned far, as "flip" and "rotation"."""
+    return frozenset(filter(None, map(_symmetry, (*views.first, *views.second))))
+
+
+def keeping(views: Views, symmetries: Collection[str]) -> Views:
+    """Return the views without these symmetries."""
+
+    def kept(ops: tuple[AnyOp, ...]) -> Iterable[AnyOp]:
+        for op in ops:
+            if _symmetry(op) not in symmetries:
+                yield op
+            elif isinstance(op, RandomResizedCrop):
+                yield op.but(flip=0.0)
+
+    return views.but(first=tuple(kept(views.first)), second=tuple(kept(views.second)))
+
+
+def _symmetry(op: AnyOp) -> str | None:
+    if isinstance(op, HorizontalFlip) or (isinstance(op, RandomResizedCrop) and op.flip):
+        return "flip"
+    is_turn = isinstance(op, QuarterTurns) or (isinstance(op, Affine) and op.rotation >= math.pi / 4)
+    return "rotation" if is_turn else None
 
 
 def _with(views: Views, more: Sequence[AnyOp]) -> Views:

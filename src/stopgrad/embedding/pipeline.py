@@ -127,5 +127,5 @@ def _border_notes(ids: list[str]) -> list[str]:
     some = ", ".join(ids[:3]) + (", ..." if len(ids) > 3 else "")
     return [
         f"the encoder cuts off a border, in which {len(ids):,} of these images have content ({some}); "
-        "adapt again with such images"
+        "adapt or fine-tune again with such images"
     ]

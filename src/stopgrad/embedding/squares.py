@@ -3,17 +3,20 @@
 Shapes: N images, C channels, S side of the network's input.
 """
 
-from collections.abc import Generator
+from collections.abc import Callable, Generator
+from contextlib import closing
 from dataclasses import dataclass
 from functools import partial
 from typing import NamedTuple
 
 import numpy as np
 import torch
+from numpy.typing import NDArray
 from torch import Tensor
 
+from stopgrad._utils import progress
 from stopgrad._utils.resize import Resize, resize_square
-from stopgrad.data.borders import loses_content
+from stopgrad.data.borders import is_cut_off
 from stopgrad.data.decoding.decode import Pixels, UnreadableImage, shrink_to
 from stopgrad.data.files.caches.file_checks import Ints
 from stopgrad.data.files.identity import stamps
@@ -74,9 +77,7 @@ class Squares:
         index = torch.from_numpy(self.rows)
         if self.part.images is not None:
             for rows in index.split(IN_MEMORY) if len(index) else ():
-                seen = [
-                    Seen(i, NO_CONTENT, loses_content(self.part[i], self.resize.trim)) for i in rows.tolist()
-                ]
+                seen = [Seen(i, NO_CONTENT, is_cut_off(self.part[i], self.resize)) for i in rows.tolist()]
                 yield Read(resize_square(self.part.images[rows], self.size, self.resize), seen, [], {})
         else:
             yield from read_once(partial(self._from_files, self.part), self.part.take(index))
@@ -107,7 +108,8 @@ class Squares:
         image = part.decode(row, shrink)
         if stamps(files) != before:  # the pixels may belong to another content
             raise ReadFailure(f"{files[0]}: changed while it was read; try again")
-        cut = any(self.resize.trim) and loses_content(torch.from_numpy(image), self.resize.trim)
+        is_framed = any(self.resize.trim) or self.resize.outside is not None
+        cut = is_framed and is_cut_off(torch.from_numpy(image), self.resize)
         return image, Seen(row, content, cut, loss_of(part, row))
 
     def _has_vector(self, content: int) -> bool:
@@ -119,3 +121,32 @@ class Squares:
         if image.shape[1:] != (size, size) or resize.before_crop(size) != size or any(resize.trim):
             images = resize_square(torch.from_numpy(images), size, resize).numpy()
         return np.ascontiguousarray(images)
+
+
+class LoadedSquares(NamedTuple):
+    """The ``rows`` (N,) that were read, their ``images`` as uint8 (N, C, S, S), how many could not be read,
+    and which (N,) have content that was ``cut`` off."""
+
+    rows: Ints
+    images: Tensor
+    unreadable: int
+    cut: NDArray[np.bool_]
+
+
+def read_squares(
+    part: Part, rows: Ints, side: int, resize: Resize, enough: Callable[[int], bool] = lambda _: False
+) -> LoadedSquares:
+    """Read images in this order, until ``enough`` is true for the number of those that were tried."""
+    found, images = list[Seen](), torch.empty(len(rows), part.channels, side, side, dtype=torch.uint8)
+    unreadable = 0
+    with closing(Squares(part, rows, side, resize, True, b"", np.empty(0, np.int64)).read()) as reads:
+        for read in reads if len(rows) else ():
+            images[len(found) : len(found) + len(read.new)] = read.pixels
+            found += read.new
+            unreadable += len(read.unreadable)
+            progress.advance(len(read.new) + len(read.unreadable))
+            if enough(len(found) + unreadable):
+                break
+    images = images if len(found) == len(rows) else images[: len(found)].clone()
+    rows, cut = np.array([seen.row for seen in found], np.int64), np.array([seen.cut for seen in found], bool)
+    return LoadedSquares(rows, images, unreadable, cut)

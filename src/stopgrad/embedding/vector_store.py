@@ -29,7 +29,7 @@ from stopgrad.errors import UsageError
 from stopgrad.evaluation.vector_files import Floats, rows_at_once
 
 RECORD: list[Any] = [("key", "<i8"), ("content", "<i8"), ("cut", "?"), ("loss", "<f4", (2,))]
-"""What is known about a vector: its two keys, whether its image has content in the trimmed border, and the
+"""What is known about a vector: its two keys, whether its image has content that was cut off, and the
 `RangeLoss` of the image, or NaN."""
 Records = NDArray[Any]
 By = Literal["key", "content"]

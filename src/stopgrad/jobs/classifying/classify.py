@@ -9,6 +9,7 @@ from stopgrad._utils.progress import display
 from stopgrad.data.settings import NONE
 from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying._batches import compare_batches
+from stopgrad.jobs.classifying._cut_off import flag_cut_off
 from stopgrad.jobs.classifying._from_labels import from_labels, keep
 from stopgrad.jobs.classifying._from_saved import from_saved
 from stopgrad.jobs.classifying._outputs import OutputFiles
@@ -77,6 +78,7 @@ def classify(
         else:
             result = from_saved(Path(classifier), inputs, outputs, align=align)
         embedded, predictions, known = result.embedded, result.predictions, result.known
+        flag_cut_off(embedded, predictions)
         compare_batches(embedded, predictions, known, result.notes)
 
         if predictions.is_new:

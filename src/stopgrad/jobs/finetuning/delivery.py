@@ -20,8 +20,6 @@ from stopgrad.runs.lineage import FILE as LINEAGE
 from stopgrad.runs.whereabouts import images_of, keep_images, links_for_copy
 from stopgrad.stored.run import Run, RunFolder
 
-_SPARE = ".teacher"
-"""The folder in an unfinished run that has the teacher's encoder, in case the teacher is deleted."""
 _ENCODER = (
     "metrics", "splits", "rescues", "start", "evaluation", "labelled", "given_labels", "inherited_labels",
     "neighbours", "cheap_head", "sheet", "exported",
@@ -35,10 +33,15 @@ def checksum_of_run(run: Path) -> str | None:
     return str(zlib.crc32(summary.read_bytes())) if summary.is_file() else None
 
 
+def spare_teacher(folder: RunFolder) -> RunFolder:
+    """Return where an unfinished run has its teacher's encoder: a copy, or one that was adapted again."""
+    return RunFolder(folder.path / ".teacher")
+
+
 def keep_teacher(folder: RunFolder, teacher: RunFolder) -> None:
-    """Put the teacher's encoder into a new run, until that is finished."""
-    if teacher.path != folder.teacher_run:
-        _copy_encoder(teacher, spare := RunFolder(folder.path / _SPARE))
+    """Put the teacher's encoder into a new run until that is finished, in case the teacher is deleted."""
+    if teacher.path not in (folder.teacher_run, (spare := spare_teacher(folder)).path):
+        _copy_encoder(teacher, spare)
         _copy([teacher.summary], teacher, spare)
 
 
@@ -47,7 +50,7 @@ def deliver(folder: RunFolder, teacher: Path) -> dict[str, Any]:
     if not folder.summary.is_file():
         _put_teacher_first(folder, teacher)
     folder.material.unlink(missing_ok=True)
-    shutil.rmtree(folder.path / _SPARE, ignore_errors=True)
+    shutil.rmtree(spare_teacher(folder).path, ignore_errors=True)
     remove_leftovers(folder.path)
     return dict(Run(folder.path).summary)
 
@@ -55,10 +58,9 @@ def deliver(folder: RunFolder, teacher: Path) -> dict[str, Any]:
 def _put_teacher_first(folder: RunFolder, named: Path) -> None:
     small = RunFolder(folder.small_run)
     about = Run(small.path).summary["finetuned"]
-    places = (named, folder.teacher_run, Path(about["from"]), folder.path / _SPARE)
-    if (
-        place := next((one for one in places if checksum_of_run(one) == about["asked"]["RUN"]), None)
-    ) is None:
+    places = (named, folder.teacher_run, Path(about["from"]), spare_teacher(folder).path)
+    wanted = about.get("teacher", about["asked"]["RUN"])
+    if (place := next((one for one in places if checksum_of_run(one) == wanted), None)) is None:
         raise UsageError(f"--resume: {folder.path} needs its teacher, {about['from']}; name that run")
     if not small.config.is_file():
         _keep_network(folder, small)

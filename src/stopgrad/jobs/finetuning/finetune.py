@@ -1,9 +1,10 @@
 """`stopgrad finetune`: train a small network on a whole folder, from few labels."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
+from time import monotonic
 from typing import Any
 
 from torch import nn
@@ -11,6 +12,7 @@ from torch import nn
 from stopgrad._utils.files import to_json
 from stopgrad._utils.paths import local_output
 from stopgrad._utils.progress import clock, display, phase, warn
+from stopgrad.adaptation.guesses import in_words
 from stopgrad.config import flags
 from stopgrad.config.finetune import for_window, settings_for
 from stopgrad.config.layers import section
@@ -21,7 +23,7 @@ from stopgrad.errors import UsageError
 from stopgrad.jobs import new_runs
 from stopgrad.jobs.adapting import adapt
 from stopgrad.jobs.finetuning import data_options, preparing, teacher
-from stopgrad.jobs.finetuning.delivery import checksum_of_run, deliver
+from stopgrad.jobs.finetuning.delivery import checksum_of_run, deliver, keep_teacher, spare_teacher
 from stopgrad.jobs.finetuning.folders import TrainingFolders, check_labels
 from stopgrad.jobs.finetuning.window import best_window
 from stopgrad.jobs.inputs import Data, Inputs, data_changes, job
@@ -195,13 +197,17 @@ class _Request:
         folders = TrainingFolders.open(inputs, self.data, self.labels, self.data_labels)
         return folders, self.settings(folders, self.changes)
 
-    def settings(self, folders: TrainingFolders, changes: Mapping[str, Any]) -> RunSettings:
-        """Return the complete settings with some changes, among which are the user's."""
+    def settings(
+        self, folders: TrainingFolders, changes: Mapping[str, Any], dropped: Collection[str] = ()
+    ) -> RunSettings:
+        """Return the complete settings with some changes, among which are the user's, and without guesses."""
         loaded = folders.own.source.loaded
         adapted = Run(loaded.folder.path).summary.get("adapted") or {}
         data = folders.own.source.settings.read_as(loaded.reading)
         ignored = tuple(adapted.get("ignored") or ())
-        settings = settings_for(loaded.settings, loaded.folder.path, ignored, data, self.work, changes)
+        settings = settings_for(
+            loaded.settings, loaded.folder.path, ignored, data, self.work, changes, dropped
+        )
         if "batch_size" not in changes:
             settings = settings.but(batch_size=min(settings.batch_size, len(folders.own.held) // 32 * 8))
         return complete(settings)
@@ -238,7 +244,9 @@ def _is_new(folder: RunFolder, given: Path, resume: bool) -> bool:
         if not begun.is_finetuned and "finetuned" not in begun.summary:
             raise UsageError(f"--out {folder.path}: holds a run of another command; choose another folder")
         return False
-    was_stopped = resume and (folder.teacher_run.exists() or folder.label_table.exists())
+    was_stopped = resume and any(
+        map(Path.exists, (folder.teacher_run, folder.label_table, spare_teacher(folder).path))
+    )
     if folder.path.is_dir() and any(folder.path.iterdir()) and not was_stopped:
         raise UsageError(f"--out {folder.path}: is not empty; choose a new folder, or add --resume")
     return True
@@ -270,27 +278,35 @@ def _prepare(request: _Request, folder: RunFolder, seconds: float | None, until:
     folders, settings = request.complete()
     # a wrong network is refused before the teacher's work
     facts = DataFacts.of(_noise(folders, settings).dataset(settings))
-    learner = build_learner(settings, facts, read_start(settings, request.template), request.template)
+    encoder = build_learner(settings, facts, read_start(settings, request.template), request.template).encoder
     with display() as shown:
         for line in _about_labels(folders) if shown.visible else ():
             shown.note(line)
     is_continued = settings.encoder.weights == str(request.run)
-    pseudo_labels = teacher.ask(folders, preparing.most_images(settings), until)
-    window = None
-    if not is_continued and "resize" not in section(request.changes, "encoder"):
-        part = folders.own.source.images.part
-        if window := best_window(part, *pseudo_labels.fair_classes(), learner.encoder, facts):
-            settings = request.settings(folders, merge(for_window(window, settings), request.changes))
-    parent = Run(request.run)
-    earlier = parent.summary.get("finetuned") or {} if is_continued else {}
+    began = monotonic()
+    source, dropped, given = teacher.checked(folders, request.changes, folder, seconds and ADAPTING * seconds)
+    if dropped:
+        settings = request.settings(folders, request.changes, dropped)
+        until = until and until + monotonic() - began
+    pseudo_labels = teacher.ask(source, folders, preparing.most_images(settings), until)
+    window = first = settings.encoder.resize
+    is_framed = "resize" in section(request.changes, "encoder") or ("trim" in given and any(window.trim))
+    if not is_framed and (not is_continued or window.outside is not None):
+        window = best_window(pseudo_labels.examples(folders), window, encoder, facts)
+    if window != first:
+        settings = request.settings(folders, merge(for_window(window, settings), request.changes), dropped)
+    earlier = Run(request.run).summary.get("finetuned") or {} if is_continued else {}
     about = {
         "from": str(request.run),
+        "teacher": checksum_of_run(source.loaded.folder.path),
         "is_continued": is_continued,
-        "window": window.crop if window else earlier.get("window", 1.0),
+        "window": earlier.get("window", 1.0) if window == first else window.crop,
+        "given": sorted(given),
+        "dropped": sorted(dropped),
         "asked": request.asked,
         "seconds": seconds,
         "labels": folders.counts(),
-        "notes": list(folders.notes()),
+        "notes": [*folders.notes(), *([in_words(dropped)] if dropped else [])],
     }
     loaded_by = until and seconds and until + LOADING * seconds
     training_set = preparing.load(folders, pseudo_labels, settings, about, loaded_by)
@@ -301,6 +317,7 @@ def _prepare(request: _Request, folder: RunFolder, seconds: float | None, until:
             )
         settings = settings.but(batch_size=count // 8 * 8)
     settings = preparing.begin_run(folder, folders, settings)
+    keep_teacher(folder, source.loaded.folder)
     training_set.save(folder.material)
     write_settings(folder, settings)
 

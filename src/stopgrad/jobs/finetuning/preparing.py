@@ -14,10 +14,9 @@ from stopgrad._utils.progress import phase
 from stopgrad.classifiers.labels import Mask
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.sources import load_dataset
-from stopgrad.jobs.finetuning.delivery import keep_teacher
+from stopgrad.embedding.squares import LoadedSquares, read_squares
 from stopgrad.jobs.finetuning.folders import LabelledFolder, TrainingFolders
 from stopgrad.jobs.finetuning.teacher import PseudoLabels
-from stopgrad.jobs.finetuning.window import Loaded, squares
 from stopgrad.runs.images import store_splits
 from stopgrad.runs.seen_labels import all_seen_labels, keep_inherited, to_inherit
 from stopgrad.stored.run import Run, RunFolder
@@ -58,7 +57,7 @@ def load(
     checked = _checked(own, is_seen, in_sample)
     of_other = 0 if folders.other is None else min(len(folders.other.held), most // 2)
     halfway = until if until is None or folders.other is None else (time.monotonic() + until) / 2
-    rows, images, skipped = _loaded(own, in_sample | checked, is_seen, most - of_other, settings, halfway)
+    rows, images, skipped, _ = _loaded(own, in_sample | checked, is_seen, most - of_other, settings, halfway)
     probabilities, confidence = torch.zeros(count, len(classes)), torch.zeros(count)
     probabilities[pseudo_labels.rows], confidence[pseudo_labels.rows] = (
         pseudo_labels.probabilities,
@@ -79,7 +78,7 @@ def load(
     ids = list(map(own.source.images.name, rows.tolist()))
     if (other := folders.other) is not None:
         nowhere = np.zeros_like(other.held)
-        rows, images, unreadable = _loaded(other, nowhere, nowhere, of_other, settings, until)
+        rows, images, unreadable, _ = _loaded(other, nowhere, nowhere, of_other, settings, until)
         more = {name: column.new_zeros(len(rows), *column.shape[1:]) for name, column in columns.items()}
         more["images"], more["foreign"] = images, torch.ones(len(rows), dtype=torch.bool)
         more["labels"] = torch.from_numpy(np.where(other.train, other.numbers(classes), -1)[rows])
@@ -125,7 +124,7 @@ def _loaded(
     most: int,
     settings: RunSettings,
     until: float | None,
-) -> Loaded:
+) -> LoadedSquares:
     """Load the needed images, then those that the teacher has seen, and then others by lot."""
     order = np.lexsort((folder.known.lots, ~is_seen, ~folder.train, ~is_needed))
     needed, is_wanted = int(is_needed.sum()), is_needed | ~(folder.test | folder.held)
@@ -138,7 +137,9 @@ def _loaded(
         return until is not None and tried >= first and time.monotonic() > until
 
     with phase("Loading images", len(rows)):
-        return squares(folder.source.images.part, rows, side_of(settings), settings.encoder.resize, enough)
+        return read_squares(
+            folder.source.images.part, rows, side_of(settings), settings.encoder.resize, enough
+        )
 
 
 def begin_run(folder: RunFolder, folders: TrainingFolders, settings: RunSettings) -> RunSettings:
@@ -153,6 +154,5 @@ def begin_run(folder: RunFolder, folders: TrainingFolders, settings: RunSettings
         *(one.seen_labels() for one in (folders.own, folders.other) if one is not None and one.train.any()),
     ]
     keep_inherited(folder, [seen for at, seen in enumerate(seen_labels) if seen not in seen_labels[:at]])
-    keep_teacher(folder, folders.own.source.loaded.folder)
     table = str(RunFolder(Path(folder.path).resolve()).label_table)
     return settings.but(data=stored.but(labels=table, mean=settings.data.mean, std=settings.data.std))

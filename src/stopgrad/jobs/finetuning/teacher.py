@@ -6,24 +6,34 @@ Shapes: N images of the folder, P of them that the teacher has seen, K classes.
 """
 
 import time
-from typing import NamedTuple
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any, NamedTuple
 
 import numpy as np
 import torch
 from torch import Tensor
 
-from stopgrad._utils.progress import phase
+from stopgrad._utils.progress import note, phase
+from stopgrad.adaptation.guesses import SYMMETRIES, LabelledPart, in_words
+from stopgrad.adaptation.readapt import adapt_without, given_to, wrong_guesses
 from stopgrad.classifiers._student import Student, predict
 from stopgrad.classifiers.classifier import Fit, fit_classes
 from stopgrad.classifiers.labels import Ints, Mask
 from stopgrad.classifiers.model import lead
+from stopgrad.config.adapt import AdaptSettings
+from stopgrad.config.layers import section
+from stopgrad.data.invariances import read_ignored
 from stopgrad.embedding.cache import VectorCache
 from stopgrad.embedding.cheap import CheapHead, held_out_vectors
 from stopgrad.embedding.on_demand import CheapVectors, FullVectors
 from stopgrad.errors import UsageError
+from stopgrad.jobs.finetuning.delivery import spare_teacher
 from stopgrad.jobs.finetuning.folders import TrainingFolders
 from stopgrad.jobs.fitting import stretched_of
-from stopgrad.jobs.images import EmbeddedImages
+from stopgrad.jobs.images import EmbeddedImages, ImageSource
+from stopgrad.labels.record.known import KnownLabels
+from stopgrad.stored.run import RunFolder
 
 FEWEST, MOST = 400, 3000
 """Bounds of the number of images without a label that pass the full encoder."""
@@ -50,19 +60,55 @@ class PseudoLabels(NamedTuple):
     confidence: Tensor
     is_fair: Mask
 
-    def fair_classes(self) -> tuple[Ints, Tensor]:
-        """Return the rows that are fair, in a fixed random order, and their likeliest classes."""
-        places = np.random.RandomState(0).permutation(np.flatnonzero(self.is_fair))
-        return self.rows[places], self.probabilities[places].argmax(1)
+    def examples(self, folders: TrainingFolders) -> list[LabelledPart]:
+        """Return the learned labels of each folder, and the likeliest classes of the other fair images."""
+        own, *others = examples_of(folders)
+        classes = np.full_like(own.classes, -1)
+        classes[self.rows[self.is_fair]] = self.probabilities[self.is_fair].argmax(1).numpy()
+        return [own._replace(classes=np.where(own.classes < 0, classes, own.classes)), *others]
 
 
-def ask(folders: TrainingFolders, most: int, until: float | None) -> PseudoLabels:
+class Teacher(NamedTuple):
+    """The images with the teacher's encoder, the ``dropped`` guesses, and what the user has ``given``."""
+
+    source: ImageSource
+    dropped: frozenset[str]
+    given: frozenset[str]
+
+
+def examples_of(folders: TrainingFolders) -> list[LabelledPart]:
+    """Return the images of each folder with the labels that are learned."""
+    classes = folders.for_teacher.labels.classes
+    return [
+        LabelledPart(one.source.images.part, np.where(one.train, one.numbers(classes), -1), one.known.groups)
+        for one in (folders.own, folders.other)
+        if one is not None
+    ]
+
+
+def checked(
+    folders: TrainingFolders, changes: Mapping[str, Any], run: RunFolder, seconds: float | None
+) -> Teacher:
+    """Test the teacher's guesses. If one is wrong, an adapted teacher is made again in the new ``run``."""
+    source = folders.own.source
+    named = {*read_ignored(changes.get("ignore", ())), *section(section(changes, "encoder"), "resize")}
+    dropped = wrong_guesses(source.loaded, examples_of(folders), named)
+    given = given_to(source.loaded) - (SYMMETRIES if "ignore" in changes else set())
+    teacher = Teacher(source, dropped, given.union(named, SYMMETRIES if "views" in changes else ()))
+    if not dropped or not isinstance(source.loaded.settings, AdaptSettings):
+        return teacher
+    note(f"adapting the teacher again: {in_words(dropped)}")
+    adapt_without(dropped, source.loaded, source.settings, again := spare_teacher(run), seconds)
+    return teacher._replace(source=replace(source, inputs=source.inputs.with_run(again.path)))
+
+
+def ask(source: ImageSource, folders: TrainingFolders, most: int, until: float | None) -> PseudoLabels:
     """Fit the run's classifier, and apply it to about ``most`` images. The run is not changed.
 
     With the `time.monotonic` ``until``, the teacher stops then, but uses all vectors that the run has.
     Without it, the result does not depend on these.
     """
-    source, known = folders.own.source, folders.for_teacher
+    known = folders.for_teacher
     part, head = source.images.part, CheapHead.read(source.loaded.folder)
     by_lot = np.argsort(known.lots, kind="stable")
     is_free = ~folders.own.known.labels.known & ~folders.own.test
@@ -83,7 +129,7 @@ def ask(folders: TrainingFolders, most: int, until: float | None) -> PseudoLabel
     if until is not None:
         rows = np.union1d(fair, free[full.known[free] & ~np.isin(free, fair)][: max(0, MOST - len(fair))])
     vectors = full.of(rows)
-    fit = _fitted(folders, rows, vectors)
+    fit = _fitted(source, known, rows, vectors)
     scores = fit.model.scores(vectors)
     is_fair, leads = np.isin(rows, fair), lead(scores)
     # a teacher that no label has tested is given no credit for doubting itself
@@ -116,8 +162,7 @@ def _in_time(vectors: VectorCache, rows: Ints, until: float | None) -> Ints:
     return np.concatenate(read)
 
 
-def _fitted(folders: TrainingFolders, rows: Ints, vectors: Tensor) -> Fit:
-    source, known = folders.own.source, folders.for_teacher
+def _fitted(source: ImageSource, known: KnownLabels, rows: Ints, vectors: Tensor) -> Fit:
     sample = known.take(rows)
     if sample.labels.classes != known.labels.classes:
         lacking = next(name for name in known.labels.classes if name not in sample.labels.classes)

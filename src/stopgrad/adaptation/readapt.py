@@ -1,0 +1,65 @@
+"""Drop the guesses of a finished run that later labels contradict. An adapted encoder is made again."""
+
+import shutil
+from collections.abc import Collection, Sequence
+from typing import Any
+
+from stopgrad._utils.resize import NO_BORDER
+from stopgrad.adaptation import pipeline
+from stopgrad.adaptation.guesses import BORDERS, SYMMETRIES, LabelledPart, contradicted
+from stopgrad.config.adapt import AdaptSettings
+from stopgrad.data.invariances import named_in, symmetries_in
+from stopgrad.data.sources import DataSettings
+from stopgrad.networks.adapted import Source
+from stopgrad.runs.loading import LoadedRun
+from stopgrad.runs.processes import make_fabric
+from stopgrad.stored.run import Run, RunFolder
+
+
+def given_to(loaded: LoadedRun) -> frozenset[str]:
+    """Return the symmetries and borders that the user has chosen for a run."""
+    settings, summary = loaded.settings, Run(loaded.folder.path).summary
+    if isinstance(settings, AdaptSettings):
+        return frozenset([*(settings.ignore or ()), *summary.get("adapted", {}).get("given", ())])
+    if loaded.is_finetuned:
+        return frozenset(summary.get("finetuned", {}).get("given", ()))
+    return frozenset([*named_in(settings.make_views()), "trim"])
+
+
+def guesses_of(loaded: LoadedRun) -> frozenset[str]:
+    """Return the other symmetries and borders that a run ignores."""
+    borders: dict[str, Any] = {"trim": loaded.embedder.resize.trim}
+    if isinstance(loaded.settings, AdaptSettings):
+        ignored = SYMMETRIES.intersection(Run(loaded.folder.path).summary["adapted"]["ignored"])
+        borders["focus"] = loaded.settings.focus or NO_BORDER
+    else:
+        ignored = symmetries_in(loaded.settings.make_views())
+    return ignored.union(name for name, border in borders.items() if any(border)) - given_to(loaded)
+
+
+def wrong_guesses(
+    loaded: LoadedRun, folders: Sequence[LabelledPart], given: Collection[str] = ()
+) -> frozenset[str]:
+    """Return the run's guesses by which a class or a folder loses, except those that are ``given`` now."""
+    focus = loaded.settings.focus if isinstance(loaded.settings, AdaptSettings) else None
+    sources = [module for module in loaded.encoder.modules() if isinstance(module, Source)]
+    guesses = guesses_of(loaded).difference(given)
+    return contradicted(guesses, folders, loaded.embedder.resize, focus, sources)
+
+
+def adapt_without(
+    dropped: Collection[str], loaded: LoadedRun, data: DataSettings, folder: RunFolder,
+    seconds: float | None = None,
+) -> None:  # fmt: skip
+    """Repeat an adapted run on ``data`` without some guesses, in this process. It learns no label."""
+    settings, device = loaded.settings, loaded.embedder.device.type
+    assert isinstance(settings, AdaptSettings)
+    kept = guesses_of(loaded).difference(dropped)
+    # borders that are not dropped are guessed again, and so remain guesses
+    borders = dict.fromkeys(BORDERS - given_to(loaded), NO_BORDER if BORDERS.intersection(dropped) else None)
+    settings = settings.but(
+        data=data, matters=tuple(sorted(SYMMETRIES - kept)), choose_by="rule", brief=True, device=device,
+        **borders, **({} if seconds is None else {"images": None, "views": None}),
+    )  # fmt: skip
+    shutil.rmtree(folder.path, ignore_errors=True)
+    pipeline.run(settings, folder, seconds, temporary=True, fabric=make_fabric(device, settings.precision))
