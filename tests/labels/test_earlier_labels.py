@@ -70,12 +70,12 @@ def test_the_table_in_the_run_is_still_the_default():
     assert len(labels_of(ImageSource.labelled(Inputs.open("run", "data", None, "cpu"))[1])) == 12
 
 
-@pytest.mark.parametrize(("name", "numbers"), [("todo", ["confidence"]), ("age", ["value", "low", "high"])])
-def test_a_shift_leaves_the_numbers_of_these_classifiers(name, numbers, monkeypatch):
+@pytest.mark.parametrize(("name", "kept", "lost"), [("todo", [], "confidence"), ("age", ["value"], "low")])
+def test_a_shift_costs_these_classifiers_their_confidence_too(name, kept, lost, monkeypatch):
     monkeypatch.setattr("stopgrad.jobs.classifying._shift.measure_shift", lambda *_: Shift(0.5, 1, 135, 0.5))
     result = sg.classify("run", "c.csv", "data", classifier=f"{name}.safetensors")
     assert result["shifted"]
-    assert "Do not rely" in " ".join(result["shift"]["says"])
-    assert_same("c.csv", f"{name}-applied.csv", numbers)
+    assert all(number is None or number < 0.5 for number in result.column(lost))
+    assert_same("c.csv", f"{name}-applied.csv", kept)
     then = list(read(f"{name}-applied.csv")[0])
     assert list(read("c.csv")[0])[: len(then)] == then
