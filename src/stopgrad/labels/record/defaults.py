@@ -12,7 +12,7 @@ from stopgrad.labels.objects.arrays import LabelsLike
 from stopgrad.labels.record.places import Places
 from stopgrad.runs.images import without_columns
 from stopgrad.runs.loading import LoadedRun
-from stopgrad.stored.run import RunFolder
+from stopgrad.stored.run import Run, RunFolder
 
 COLUMNS = ("image", "label", "group", "label_kind")
 """The settings that belong to one table."""
@@ -33,6 +33,7 @@ class Defaults:
         usual: those before the user's changes. A table need not have their columns.
         last: the table that was last written.
         given: the table that `classify`, `refit` or `finetune` was last given, if it holds in place of that.
+        has_groups: whether the run's own table may name groups, which then hold beside any other table.
     """
 
     settings: DataSettings
@@ -40,6 +41,7 @@ class Defaults:
     usual: DataSettings = field(default_factory=DataSettings)
     last: Path | None = None
     given: Place | None = None
+    has_groups: bool = False
     notes: list[str] = field(default_factory=list)
 
     @classmethod
@@ -51,6 +53,7 @@ class Defaults:
         found = cls(settings, last=places.last)
         if loaded is not None and (not places.suffix or settings.labels):
             found.of_run = loaded.settings.data
+            found.has_groups = bool((Run(loaded.folder.path).summary.get("read") or {}).get("groups"))
         if loaded is None or places.suffix:
             found.usual = found.of_run
             return found
@@ -69,20 +72,16 @@ class Defaults:
         found._change(columns, changed)
         return found
 
-    def changed_columns(self, settings: DataSettings) -> dict[str, Any]:
-        """Return what must be remembered with a table that is read with these settings."""
-        now, before = (one.model_dump(include={*COLUMNS, *OF_SHAPES}) for one in (settings, self.of_run))
-        return {name: value for name, value in now.items() if value != before[name]}
-
     def _refer_to_parent(self, parent: dict[str, Any], places: Places, changed: Collection[str]) -> None:
-        link, table = parent["table"], parent["table"]
+        link = table = parent["table"]
         if isinstance(link, list) and (table := places.followed(link, places.run)) is None:
             if not self.last and not self.given:
                 self.notes.append(_about_missing(link, has_copy=True))
             return
+        self.has_groups = parent["has_groups"]
         changes = {**parent["settings"], "labels": table and str(table)}
-        self.of_run = DataSettings.model_validate({**dict(self.of_run), **changes})
-        self._change({name: getattr(self.of_run, name) for name in changes}, changed)
+        self.of_run = self.of_run.but(**changes)
+        self._change(changes, changed)
 
     def _columns(self, stored: dict[str, Any], labels: LabelsLike, is_derived: bool) -> dict[str, Any]:
         """Return the remembered columns. Those that a derived run was made with hold for other tables too."""

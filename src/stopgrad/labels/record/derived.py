@@ -7,9 +7,15 @@ from pathlib import Path
 
 from stopgrad._utils.files import json_lines, write_text
 from stopgrad.data.files.caches.space import tables_folder
+from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.sources import DataSettings
+from stopgrad.labels.record.defaults import COLUMNS, OF_SHAPES, is_copy
+from stopgrad.labels.record.layers import has_answers
+from stopgrad.labels.record.places import Places, link_to
 from stopgrad.labels.record.record import Record
+from stopgrad.labels.record.sharing import back_up
 from stopgrad.runs.images import without_columns
+from stopgrad.runs.lineage import record_parent
 from stopgrad.stored.run import RunFolder
 
 
@@ -19,7 +25,7 @@ def pass_labels_on(record: Record, folder: RunFolder, tested: Collection[str]) -
     The copy also names the images that are ``tested``.
     """
     write_text(folder.label_table, _as_table(record, tested))
-    record.refer_from(folder.path)
+    _refer(record, Places(folder.path, ""))
     return without_columns(record.settings).but(labels=str(folder.label_table), label_kind="classes")
 
 
@@ -37,6 +43,28 @@ def tested_by(folder: RunFolder) -> set[str]:
     """Return the test images of a derived run. Unlike its splits, they include those without a label."""
     rows, _ = json_lines(folder.label_table.read_text(encoding="utf-8"))
     return {row["id"] for row in rows if row.get("split") == "test"}
+
+
+def _refer(record: Record, places: Places) -> None:
+    """Store in a new run where a record's labels are, and how they are read."""
+    finder, top, parent = record.finder, record.top, record.finder.scope.run
+    if record.own:
+        record_parent(places.run, parent.path)
+    places.update(**dict.fromkeys(places.stored))  # of a command that was stopped
+    if top is not None and not top.is_file:  # labels from Python are only in the copy
+        return
+    base = finder.place_of_run()
+    if folder_of(record.settings) and not is_copy(base) and base != parent.given_labels:  # these never change
+        settings = record.settings.model_dump(mode="json", include={"layout", "exclude", "batch"})
+        settings |= finder.defaults.of_run.model_dump(include={*COLUMNS, *OF_SHAPES})
+        link = record.settings.labels if base is None else link_to(base, places.run)
+        places.update(parent={"table": link, "settings": settings, "has_groups": finder.defaults.has_groups})
+    places.update(columns=finder.columns)
+    if top is not None and top.can_write and has_answers(top):
+        places.remember(record.path, finder.columns, copied=True)
+        back_up(places)
+    elif top is not None and not top.is_at(base):
+        places.remember_given(top.place, finder.columns)
 
 
 def _as_table(record: Record, tested: Collection[str]) -> str:

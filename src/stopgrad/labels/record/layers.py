@@ -13,7 +13,7 @@ from stopgrad.data.sources import DataSettings
 from stopgrad.errors import ReadFailure, UsageError
 from stopgrad.labels.interpreter import same
 from stopgrad.labels.objects.arrays import LabelsLike, is_in_memory, table_for
-from stopgrad.labels.record.defaults import COLUMNS, Defaults
+from stopgrad.labels.record.defaults import COLUMNS, OF_SHAPES, Defaults
 from stopgrad.labels.record.folder import Folder
 from stopgrad.labels.record.places import Places, link_to
 from stopgrad.labels.tables.label_table import GIVEN
@@ -53,6 +53,15 @@ class Finder:
     scope: Scope
     places: Places
     defaults: Defaults
+
+    @property
+    def columns(self) -> dict[str, Any]:
+        """The settings that a run must remember with its table, to read it in this way again."""
+        now, before = (
+            one.model_dump(include={*COLUMNS, *OF_SHAPES})
+            for one in (self.folder.settings, self.defaults.of_run)
+        )
+        return {name: value for name, value in now.items() if value != before[name]}
 
     def open(self, labels: LabelsLike) -> Layers:
         """Return the tables for the argument ``labels`` of a command."""

@@ -17,25 +17,25 @@ from stopgrad.data.settings import NONE
 from stopgrad.data.sources import DataSettings
 from stopgrad.data.sources.objects import names_objects, without_own_labels
 from stopgrad.data.usual_names import counted, some
-from stopgrad.errors import ReadFailure, UsageError
+from stopgrad.errors import UsageError
 from stopgrad.labels.folders.folder_tables import without_label_rasters
-from stopgrad.labels.interpreter import one_spelling, same
+from stopgrad.labels.interpreter import same
 from stopgrad.labels.objects.arrays import LabelsLike, is_in_memory
 from stopgrad.labels.record import sharing
-from stopgrad.labels.record.defaults import COLUMNS, OF_SHAPES, Defaults, is_copy
+from stopgrad.labels.record.defaults import Defaults, is_copy
 from stopgrad.labels.record.folder import Folder
+from stopgrad.labels.record.groups import add_groups_of_run, batches_in, groupings_of, names_in
 from stopgrad.labels.record.known import KnownLabels, joined
-from stopgrad.labels.record.layers import Finder, Layers, columns_of, has_answers
+from stopgrad.labels.record.layers import Finder, Layers, columns_of
 from stopgrad.labels.record.lots import Draw
 from stopgrad.labels.record.places import Places, are_own, link_to
 from stopgrad.labels.tracking.content import Contents
 from stopgrad.labels.tracking.history import LOTS, Origin
 from stopgrad.labels.tracking.lines import Line, class_name
 from stopgrad.labels.tracking.table import Conflict, Said, Scope, Table
-from stopgrad.runs.lineage import record_parent
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.runs.seen_labels import Learned
-from stopgrad.stored.run import Run, RunFolder
+from stopgrad.stored.run import RunFolder
 
 
 class Record:
@@ -71,13 +71,13 @@ class Record:
         self._contents = Contents(self.images.part, root or Path(), RunFolder(run).splits)
         self.ids, self.row_of = self._contents.ids, self._contents.row_of
         scope = Scope(self._contents, RunFolder(run), own, self.images.classes or (), writing)
-        self._finder = Finder(self.folder, scope, self._places, defaults)
+        self.finder = Finder(self.folder, scope, self._places, defaults)
         self._layers = self._find(labels)
         self._layers.notes += [*restored, *defaults.notes]
         self._continued = self._sources()
         sharing.back_up(self._places)
-        self._add_groups_of_run()
-        self._batches_of_run = self._finder.batches_of_the_run()
+        add_groups_of_run(self.finder, self._layers)
+        self._batches_of_run = self.finder.batches_of_the_run()
         self._draw, self._draw_is_saved = self._read_draw(), False
         self._keep_draw()
         self._learned = self._learned_by(loaded)
@@ -103,6 +103,11 @@ class Record:
     def tables(self) -> list[Place]:
         """The tables whose labels hold."""
         return [table.place for table in self._layers.tables]
+
+    @property
+    def top(self) -> Table | None:
+        """The table that overrules all others, if there is any."""
+        return next(reversed(self._layers.tables), None)
 
     def read(self) -> KnownLabels:
         """Return what is known now; `UsageError` names a line that is wrong."""
@@ -233,11 +238,11 @@ class Record:
         self._last = None
         if self._layers.tables[-1].is_at(path):
             return self
-        if not (table := self._finder.table(path)).can_write:
+        if not (table := self.finder.table(path)).can_write:
             why = "its rows name scenes, not tiles" if self.settings.tile else "it has another form"
             raise UsageError(f"--out {path}: {why}; choose another name")
         other = copy.copy(self)
-        other._layers, other._last, other._draw_is_saved = self._finder.below(table), None, False
+        other._layers, other._last, other._draw_is_saved = self.finder.below(table), None, False
         other._layers.notes += self._layers.notes
         earlier = [one for one in self._layers.tables if one.read().lines and not one.is_at(path)]
         other._layers.for_groups += [*self._layers.for_groups, *earlier]
@@ -263,48 +268,19 @@ class Record:
 
     def remember_given(self) -> None:
         """Let the run read the same table when a command names none. Without a table, it forgets that."""
-        table, last = next(reversed(self._layers.tables), None), self._finder.defaults.last
+        table, last = self.top, self.finder.defaults.last
         if self.own and (table is None or table.is_file):
             given = None if table is None or table.is_at(last) else table.place
             with suppress(OSError):  # labels can be used where nothing can be written
-                self._places.remember_given(given, self._columns)
-
-    def refer_from(self, run: Path) -> None:
-        """Let a run that is being made from this record's read the same labels in the same way."""
-        places, table = Places(run, ""), next(reversed(self._layers.tables), None)
-        if self.own:
-            record_parent(run, self._places.run)
-        places.update(**dict.fromkeys(places.stored))  # of a command that was stopped
-        if table is not None and not table.is_file:  # labels from Python are only in its copy
-            return
-        base = self._finder.place_of_run()
-        if self.folder.listed and folder_of(self.settings) and not self._is_in_run(base):
-            settings = self.settings.model_dump(mode="json", include={"layout", "exclude", "batch"})
-            settings |= self._finder.defaults.of_run.model_dump(include={*COLUMNS, *OF_SHAPES})
-            link = self.settings.labels if base is None else link_to(base, run)
-            places.update(parent={"table": link, "settings": settings})
-        places.update(columns=self._columns)
-        if table is not None and table.can_write and has_answers(table):
-            places.remember(self.path, self._columns, copied=True)
-            sharing.back_up(places)
-        elif table is not None and not table.is_at(base):
-            places.remember_given(table.place, self._columns)
-
-    def _is_in_run(self, table: Place | None) -> bool:
-        """Whether a table is one of the copies that never change, and go when their run is deleted."""
-        return is_copy(table) or table == RunFolder(self._places.run).given_labels
-
-    @property
-    def _columns(self) -> dict[str, object]:
-        return self._finder.defaults.changed_columns(self.settings)
+                self._places.remember_given(given, self.finder.columns)
 
     def _remember_written(self, copied: bool = False) -> None:
-        if self.tables and self._layers.tables[-1].can_write and self.path.exists():
-            sharing.share(self._places, self.path, self._columns, self._continued, copied)
+        if self.top and self.top.can_write and self.path.exists():
+            sharing.share(self._places, self.path, self.finder.columns, self._continued, copied)
 
     def _sources(self) -> set[Place | None]:
         """Return the tables whose labels hold, and None if those of the run's settings do."""
-        base, sources = self._finder.place_of_run(), {resolved(table) for table in self.tables}
+        base, sources = self.finder.place_of_run(), {resolved(table) for table in self.tables}
         if base is None:
             has_base = self._layers.subfolders and self.settings.labels is None
         else:
@@ -312,12 +288,12 @@ class Record:
         return {*sources, *[None] * has_base}
 
     def _find(self, labels: LabelsLike) -> Layers:
-        loaded, defaults, notes = self._loaded, self._finder.defaults, list[str]()
+        loaded, defaults, notes = self._loaded, self.finder.defaults, list[str]()
         if labels is None and defaults.last is None and defaults.given is None:
             notes = self._places.check()
             if loaded is not None:
                 loaded.whereabouts.check_table(self.settings)
-        layers = self._finder.open(labels)
+        layers = self.finder.open(labels)
         reads_copy = labels is None and bool(layers.tables) and is_copy(layers.tables[0].place)
         if reads_copy and loaded is not None and loaded.is_finetuned:
             notes.append(
@@ -326,28 +302,6 @@ class Record:
             )
         layers.notes += notes
         return layers
-
-    def _add_groups_of_run(self) -> None:
-        """Keep the groups that the run was made with, unless the user has named others."""
-        layers, loaded, defaults = self._layers, self._loaded, self._finder.defaults
-        if loaded is None:
-            return
-        has_groups = (Run(loaded.folder.path).summary.get("read") or {}).get("groups")
-        try:
-            if has_groups and self.settings.group == defaults.of_run.group:
-                layers.for_groups += filter(None, [self._finder.of_the_run(tracked=False)])
-        except ReadFailure:
-            raise
-        except UsageError as error:
-            if not self.settings.tile and not self._groupings(self._said()):
-                raise UsageError(
-                    "the run's groups cannot be read; give the new table a column of groups, or add "
-                    f"--set data.group={NONE}. {error}"
-                ) from error
-        if self.settings.group == defaults.usual.group and (copied := self._finder.copy_of_run()):
-            groups = {row: line.group for row, line in copied.read().lines.items() if line.group}
-            if self.folder.without_scenes(groups).keys() - _names(self._groupings(self._said())).keys():
-                layers.for_groups.append(copied)
 
     def _read_draw(self) -> Draw:
         tables = [table for table in self._layers.tables if (table.folder / LOTS).is_file()]
@@ -399,40 +353,9 @@ class Record:
     def _current(self, tables: list[Said], overruled: list[int] | None = None) -> dict[int, Line]:
         """Do `_merged`. The page, which names classes, leaves out the measurements of other tables."""
         lines = self._merged(tables, overruled)
-        if self._finder.scope.writing and _are_measured(lines) and not tables[-1].classes:
+        if self.finder.scope.writing and _are_measured(lines) and not tables[-1].classes:
             return {row: line for row, line in tables[-1].lines.items() if line.asked}
         return lines
-
-    def _groupings(self, tables: list[Said]) -> list[dict[int, str]]:
-        """Return the groups by row of each source that has any. The user's own table comes last."""
-        if self.settings.group == NONE:
-            return []
-        groupings = []
-        for said in (*(table.read() for table in self._layers.for_groups), *tables):
-            # in doubt, an image that was changed is still that patient's
-            by_name = {
-                self.row_of[line.name]: line for line in said.placed.replaced if line.name in self.row_of
-            }
-            if groups := {row: line.group for row, line in (by_name | said.lines).items() if line.group}:
-                groupings.append(groups)
-        if self.folder.groups and not (groupings and self.settings.group_column):
-            groupings.insert(0, self.folder.groups)
-        return groupings
-
-    def _batches(self, tables: list[Said]) -> list[str | None] | None:
-        named = self.folder.batches | self._batches_of_run
-        if self.settings.batch_column:
-            for said in (*(table.read() for table in self._layers.for_groups), *tables):
-                named |= {row: line.batch for row, line in said.lines.items() if line.batch}
-            named = one_spelling("batch", named, [])
-        return list(map(named.get, range(len(self.ids)))) if named else None
-
-    def _polygons(self, tables: list[Said]) -> dict[int, str]:
-        """Return the shape in which each labelled tile lies."""
-        polygons: dict[int, str] = {}
-        for number, said in enumerate([*(table.read() for table in self._layers.for_groups), *tables]):
-            polygons |= {row: f"{number}/{line.polygon}" for row, line in said.lines.items() if line.polygon}
-        return polygons
 
     def _known(self) -> KnownLabels:
         tables, count, overruled = self._said(), len(self.ids), list[int]()
@@ -441,12 +364,10 @@ class Record:
         if _are_measured(lines):
             values = np.full(count, np.nan)
             values[list(lines)] = [np.nan if line.value is None else line.value for line in lines.values()]
-        groupings = self._groupings(tables)
-        classes = labels.index if values is None else np.full(count, -1)
-        if polygons := self._polygons(tables):  # the blocks that `refit` has stored may cut through new ones
-            groupings = list(map(self.folder.without_scenes, groupings))
-        if scenes := self.folder.scenes(classes, _names(groupings), polygons):
-            groupings.insert(0, scenes)
+        groupings = groupings_of(
+            self.finder, self._layers, labels.index if values is None else np.full(count, -1)
+        )
+        batches = batches_in(self.finder, self._layers, self._batches_of_run)
         learned = inherited = np.zeros(count, bool)
         if self._learned is not None:
             learned, inherited = self._learned.among(labels.known)
@@ -455,8 +376,8 @@ class Record:
             values=values,
             question=next((said.question for said in tables if said.classes), ""),
             groups=torch.from_numpy(joined(groupings, count)) if groupings else None,
-            group_names=list(map(_names(groupings).get, range(count))) if groupings else None,
-            batches=self._batches(tables),
+            group_names=list(map(names_in(groupings).get, range(count))) if groupings else None,
+            batches=list(map(batches.get, range(count))) if batches else None,
             lots=self._draw.lots,
             later=self._draw.later,
             learned=learned,
@@ -473,7 +394,7 @@ class Record:
             yield f"{counted(count, 'random image')} got no label; the figures leave out such images"
         if overruled:
             yield f"{self.path} overrules your other labels for {some(self.ids[row] for row in overruled)}"
-        if not self._finder.scope.writing:  # the page says it in its own way
+        if not self.finder.scope.writing:  # the page says it in its own way
             yield from self._about_merge()
         for earlier in self._layers.for_groups:
             answered = [row for row, line in earlier.read().lines.items() if line.label and line.asked]
@@ -571,7 +492,3 @@ def _entries(lines: Mapping[int, Line]) -> dict[int, Entry]:
 
 def _are_measured(lines: Mapping[int, Line]) -> bool:
     return next((line.value is not None for line in lines.values() if line.label), False)
-
-
-def _names(groupings: list[dict[int, str]]) -> dict[int, str]:
-    return {row: name for grouping in groupings for row, name in grouping.items()}
