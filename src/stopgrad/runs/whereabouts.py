@@ -128,6 +128,8 @@ def follow_table(link: Link, home: Path, run: Path) -> Trace:
     """Follow the link to a table of a run. Another project may have taken the place that the run has left."""
     trace = link.follow(home, project=lambda: project_of(run))
     table, folder = trace.place, RunFolder(run)
+    if trace.rival is not None and _is_in_project(trace.rival, link, home, folder):
+        return Trace(trace.rival, True, str(trace.rival), has_moved=True)
     if not trace.found or trace.rival is not None or table != native(link.whole):
         return trace
     if not link.home:
@@ -140,6 +142,16 @@ def follow_table(link: Link, home: Path, run: Path) -> Trace:
     if project is None or images is None or (images.found and images.place.is_relative_to(project)):
         return trace
     return trace._replace(found=False, rival=table)
+
+
+def _is_in_project(table: Path, link: Link, home: Path, folder: RunFolder) -> bool:
+    """Whether a table, a link's home and the images are in one folder, and the link was made outside it.
+
+    So the project has moved, even if the run is too young to know.
+    """
+    project, images = Path(os.path.commonpath([real(home), table])), images_of(folder)
+    has_images = images is not None and images.found and real(images.place).is_relative_to(project)
+    return has_images and bool(link.home) and not Path(link.whole).is_relative_to(project)
 
 
 def _beside_other_images(trace: Trace, folder: RunFolder) -> Trace:
