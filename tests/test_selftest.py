@@ -11,6 +11,7 @@ from stopgrad.adaptation import plan
 from stopgrad.adaptation.pair_sums import PairSums
 from stopgrad.data.batches import Batches
 from stopgrad.embedding.compute import Rounds
+from stopgrad.methods.self_training import SelfTrainingLearner
 from stopgrad.training.muon import Muon
 
 
@@ -42,6 +43,30 @@ def test_vectors_that_embed_cannot_reuse_are_a_fault(monkeypatch, quick_probes):
     monkeypatch.setattr(plan, "SAMPLE", 30)
     monkeypatch.setattr("stopgrad.embedding.run_cache.TOLERANCE", -1)
     assert "cannot reuse" in selftest.selftest()["checks"]["adapt"]["says"]
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("faulty", [None, "focus", "self-training"])
+def test_fine_tuning_fails_only_for_a_fault(faulty, monkeypatch, quick_probes):
+    weigh = SelfTrainingLearner.weigh
+    only(monkeypatch, "finetune")
+    monkeypatch.setattr(selftest, "IMAGES", 60)
+    monkeypatch.setattr(plan, "SAMPLE", 30)
+    monkeypatch.setattr(selftest._Trial, "speed", lambda *_: 1.0)
+    finetune = jobs.finetune
+
+    def with_a_fault_at_first(run, labels, out, **named):
+        with monkeypatch.context() as patch:
+            patch.setattr("stopgrad.jobs.new_runs.write_report", lambda *_: None)
+            if out.name == "tuned" and faulty == "focus":
+                patch.setattr("stopgrad.training.finetuning.curriculum.focus", lambda *_: None)
+            if out.name == "tuned" and faulty == "self-training":
+                patch.setattr(SelfTrainingLearner, "weigh", lambda *given: 0 * weigh(*given))
+            finetune(run, labels, out, **named)
+
+    monkeypatch.setattr(jobs, "finetune", with_a_fault_at_first)
+    check = selftest.selftest()["checks"]["finetune"]
+    assert (check["passed"], check["difference"] < 1e-3) == (faulty is None, faulty is None), check
 
 
 def test_faults_are_found(stopgrad, monkeypatch, quick_probes):

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from importlib import metadata
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any
+from typing import Any, cast
 
 import numpy as np
 import timm
@@ -21,6 +21,7 @@ from stopgrad._utils.progress import display, note
 from stopgrad.adaptation import pipeline as adaptation
 from stopgrad.adaptation import plan
 from stopgrad.config.adapt import validate_adapt
+from stopgrad.config.flags import Device
 from stopgrad.config.machine import describe_device, resolve_device
 from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import RunSettings
@@ -38,7 +39,7 @@ PACKAGES = ("torch", "torchvision", "timm", "lightning-fabric", "numpy", "pillow
 IMAGES, SIDE, STEPS = 160, 32, 3
 SOURCES = ("test_resnet", "test_vit")
 """Tiny networks of timm that `adapt` is tried with. Their weights are random, so nothing is downloaded."""
-LIMITS = {"steps": 0.02, "resume": 0.1, "export": 0.01, "adapt": 0.05, "embed": 0.02}
+LIMITS = {"steps": 0.02, "resume": 0.1, "export": 0.01, "adapt": 0.05, "embed": 0.02, "finetune": 0.05}
 """Largest accepted differences. GPUs round convolutions to about three digits, and sum in a varying order."""
 COMPARED = {
     "steps": "the losses differ from the CPU's",
@@ -46,11 +47,12 @@ COMPARED = {
     "export": "the exported encoder on the CPU differs from embed",
     "adapt": "the similarities of the adapted vectors differ from the CPU's",
     "embed": "the vectors of an adapted encoder differ from the CPU's",
+    "finetune": "the vectors of a fine-tuned network differ from the CPU's",
 }
 
 
 def selftest(device: str = "auto") -> dict[str, Any]:
-    """Check training steps, resuming, exporting, `adapt` and `embed` on a device, for a bug report.
+    """Check training steps, resuming, exporting, `adapt`, `embed` and `finetune` on a device.
 
     Returns:
         ``passed``, ``versions``, ``device`` (lines of text), ``images_per_second`` by device, and ``checks``:
@@ -156,6 +158,23 @@ class _Trial:
         folder = self._adapted("reference", "cpu")
         shutil.rmtree(folder.known_vectors, ignore_errors=True)  # or no image would reach the device
         return _relative(self._embedded(folder), self._exported(folder))
+
+    def finetune(self) -> float:
+        """Fine-tune for one epoch on both devices, from half of the labels, with SGD in float32."""
+        teacher, files = self._adapted("reference", "cpu").path, sorted(self.place.glob("images/*/*.png"))
+        labels = {f"{file.parent.name}/{file.name}": file.parent.name for file in files[::2]}
+        same: dict[str, Any] = {
+            "epochs": 1, "model": "resnet-s", "view_size": SIDE, "precision": "fp32", "quiet": True,
+            "optimizer": {"name": "sgd", "lr": 0.01, "momentum": 0.9},
+        }  # fmt: skip
+        vectors = []
+        for name, device in (("tuned", self.device), ("tuned-on-cpu", "cpu")):
+            folder = RunFolder(self.place / name)
+            jobs.finetune(teacher, labels, folder.path, device=cast(Device, device), **same)
+            vectors.append(
+                self._exported(RunFolder(folder.small_run) if folder.small_run.exists() else folder)
+            )
+        return _relative(*vectors)
 
     def speed(self, device: str) -> float:
         """Return the images per second of the default recipe."""

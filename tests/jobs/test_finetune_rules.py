@@ -9,7 +9,9 @@ from torch import nn
 
 from stopgrad._utils.resize import Resize
 from stopgrad.adaptation.guesses import LabelledPart
+from stopgrad.adaptation.labels import USUAL
 from stopgrad.classifiers.classifier import fit_classes
+from stopgrad.classifiers.held_out import Stretched
 from stopgrad.classifiers.labels import Labels, lots_of
 from stopgrad.classifiers.space import Space
 from stopgrad.classifiers.trust import assess
@@ -244,3 +246,12 @@ def test_images_are_not_unfamiliar_for_lying_less_close_than_learned_ones():
     assert model.predict(vectors)["unfamiliar"].float().mean() < 0.1
     assert model.predict(foreign)["unfamiliar"].all()
     assert fit_classes(Space(vectors), labels).model.predict(vectors)["unfamiliar"].float().mean() > 0.8
+
+
+def test_stretching_the_directions_of_the_classes_makes_few_more_images_unfamiliar():
+    torch.manual_seed(0)
+    vectors, learned = 3 * torch.eye(64)[ROWS % 3] + torch.randn(COUNT, 64), ROWS < 45
+    matrix = USUAL.solve(vectors[learned], torch.from_numpy(ROWS % 3)[learned])
+    stretched, labels = Stretched(matrix, USUAL.solve, NOWHERE), known_of(first(45)).labels
+    model = fit_classes(Space(vectors @ matrix), labels, ~learned, None, stretched).model
+    assert model.predict(vectors @ matrix)["unfamiliar"].float().mean() < 0.1

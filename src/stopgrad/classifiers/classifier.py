@@ -92,7 +92,7 @@ def fit_from(labels: Labels, held: HeldOut) -> Fit:
     of_witnesses = within if witnesses is held else _curve_within(labels, witnesses)
     doubt, against = _doubts(labels, witnesses, of_witnesses)
     testable = _testable(torch.from_numpy(labels.index)[tested.rows], fair)
-    are_learned = held.unstretched is None and 2 * int(held.fair.sum()) < len(rows)
+    are_learned = held.unstretched is not None or 2 * int(held.fair.sum()) < len(rows)
     return Fit(
         model=Model.of(
             held.space, held.solution, labels.classes, curve.tolist(), int(testable.sum()), are_learned

@@ -157,7 +157,7 @@ def _familiar(support: Tensor, anchors: Tensor, margin: float, are_learned: bool
     """Return the largest usual distance to the nearest other labelled image. ``margin`` is in IQRs.
 
     It is measured twice, and the lower counts: chosen labels lie far apart on purpose, while the folder may
-    be full of a kind that has no label. If the labels ``are_learned``, a network has drawn their images
+    be full of a kind that has no label. If the labels ``are_learned``, an encoder has drawn their images
     together, so only the folder counts.
     """
     fences = []

@@ -23,7 +23,7 @@ class Classified(TableResult):
     new_groups: Estimate | None
     """The accuracy on the random sample, with each image's whole group held out."""
     cross_validated: Estimate | None
-    """The accuracy on given labels, by groups; ``baseline`` is the largest class's share."""
+    """The accuracy on given or withheld labels, by groups; ``baseline`` is the largest class's share."""
     classes: list[ClassFigures] | None
     """Each class's ``name``, numbers of ``labels`` and ``images``, estimated ``share``, and ``recall``."""
     confusions: list[Confusion]
@@ -49,6 +49,8 @@ class Classified(TableResult):
     labels: int
     unfamiliar: int
     doubtful: int
+    cut_off: int
+    """Number of images without a label of which the encoder has cut off content."""
     fitted: bool
     """False if a saved classifier was applied."""
     question: str | None
