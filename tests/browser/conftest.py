@@ -24,9 +24,9 @@ def executable_path():
 
 
 @contextmanager
-def served(runs):
-    """The address of a server of these runs and of the project's ledger."""
-    command = [sys.executable, "-m", "stopgrad", "explore", str(runs), "--store", str(STORE), "--port", "0"]
+def served(runs, store=STORE):
+    """The address of a server of these runs and of a ledger."""
+    command = [sys.executable, "-m", "stopgrad", "explore", str(runs), "--store", str(store), "--port", "0"]
     with subprocess.Popen([*command, "--no-browser"], stdout=subprocess.PIPE, text=True) as server:
         yield HOME.search(server.stdout.readline())[0]
         server.terminate()

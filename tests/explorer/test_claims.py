@@ -11,7 +11,7 @@ from stopgrad.explorer.views import VIEWS
 from stopgrad.lab.ledger.rows import read_row
 from stopgrad.lab.ledger.schema import name_of
 from stopgrad.lab.ledger.store import TrialStore
-from stopgrad.lab.page import html
+from stopgrad.lab.page import html, shipped
 from stopgrad.lab.papers import EXPERIMENTS
 
 from .conftest import HOME
@@ -50,8 +50,9 @@ def test_every_claim_is_listed(ledger):
     verdicts = {claim["id"]: (claim["verdict"], claim["tone"]) for claim in listed}
     assert verdicts["tian2021-fig3"] == ("holds", "good")
     scales = {claim["id"]: [one["where"] for one in claim["verdicts"]] for claim in listed}
-    assert (scales["tian2021-fig3"], scales["tian2021-tbl1"]) == (["computed"], ["on digits"])
-    assert verdicts["tian2021-tbl1"] == ("not finished", "none")
+    assert (scales["tian2021-fig3"], scales["tian2021-tbl1"][0]) == (["computed"], "on digits")
+    assert {claim["id"] for claim in listed if not claim["shipped"]} >= set(SHOWN)
+    assert next(claim for claim in listed if claim["id"] == "tian2021-tbl1")["shipped"]
 
 
 def test_a_claim_is_that_of_the_page(ledger):
@@ -68,15 +69,13 @@ def test_networks_trained_over_the_axes_of_a_phase_diagram(ledger, tmp_path):
     client, store = ledger
     (row,) = rows_of(store, "tian2021-phase-linear-alpha")
     axes = {"x": "alpha_p=0.01:30:41:log", "y": "eta=0:0.4:41"}
-    (picture,) = client.get("/api/views/phase/trained", params=axes).json()["pictures"]
+    picture, _ = client.get("/api/views/phase/trained", params=axes).json()["pictures"]
     assert picture["name"] == row.experiment.id
     assert picture["data"] == json.loads(json.dumps(html.draw(row).content()))["data"]
-    # of these axes nothing was run here, and over those nothing is anywhere
-    assert client.get("/api/views/phase/trained").json() == {"pictures": []}
     elsewhere = {"x": "p0=-1:1.5:41", "y": "s0=0:1.5:41"}
     assert client.get("/api/views/phase/trained", params=elsewhere).json() == {"pictures": []}
     nowhere = TestClient(create_app([], tmp_path / "none"), base_url=HOME)
-    assert nowhere.get("/api/views/phase/trained", params=axes).json() == {"pictures": []}
+    assert nowhere.get("/api/views/phase/trained", params=axes).json()["pictures"][0] == picture
 
 
 def test_the_claims_with_trained_networks_exist():
@@ -85,10 +84,14 @@ def test_the_claims_with_trained_networks_exist():
     assert named <= set(EXPERIMENTS)
 
 
-def test_an_unknown_claim_and_a_missing_store_are_said(ledger, tmp_path):
-    client, _ = ledger
+def test_without_a_store_every_claim_has_its_verdict_and_its_figure(tmp_path):
+    client = TestClient(create_app([], tmp_path / "none"), base_url=HOME)
     assert client.get("/api/ledger/tian2021-fig99").status_code == 404
-    nowhere = TestClient(create_app([], tmp_path / "none"), base_url=HOME)
-    answer = nowhere.get("/api/ledger")
-    assert answer.status_code == 422
-    assert answer.json()["detail"].endswith("no ledger here; `stopgrad reproduce all` makes one")
+    listed = client.get("/api/ledger").json()
+    assert [claim["id"] for claim in listed] == list(EXPERIMENTS), "run python -m stopgrad.lab.page --write"
+    for claim in listed:
+        page = client.get(f"/api/ledger/{claim['id']}").json()["html"]
+        assert claim["verdict"] != "not finished"
+        assert 'class="plot"' in page, claim["id"]
+        assert page.index("<b>Claim.</b>") < page.index("badge")
+    assert shipped.FILE.stat().st_size < 1_500_000

@@ -4,6 +4,7 @@ import asyncio
 import base64
 import json
 import re
+import shutil
 import signal
 import subprocess
 import sys
@@ -16,7 +17,7 @@ from starlette.testclient import TestClient
 from stopgrad.config.resolve import resolve
 from stopgrad.errors import UsageError
 from stopgrad.explorer.app import create_app
-from stopgrad.explorer.runs import Given, named
+from stopgrad.explorer.runs import Given, RunList
 from stopgrad.report.figures.curves import COMPARED, comparison
 from stopgrad.report.html import render
 from stopgrad.stored.run import Run
@@ -50,9 +51,25 @@ def test_the_explorer_opens_on_the_runs_where_there_are_any(client, tmp_path):
 
 def test_folders_of_one_name_are_told_apart(tmp_path):
     folders = [write_run(tmp_path / parent / "run") for parent in "abc"]
-    runs = named(folders)
+    runs = RunList(folders).every()
     assert list(runs) == ["run", "run-2", "run-3"]
     assert [run.path for run in runs.values()] == folders
+
+
+def test_runs_in_subfolders_and_runs_that_start_later_are_found_and_keep_their_names(tmp_path):
+    client = TestClient(create_app([tmp_path / "runs"], tmp_path), base_url=HOME)
+
+    def listed():
+        return [run["name"] for run in client.get("/api/runs").json()["runs"]]
+
+    assert listed() == []
+    for path in ("demo/adapt", "tuned", "tuned/teacher"):
+        write_run(tmp_path / "runs" / path)
+    assert listed() == ["demo-adapt", "tuned"]
+    write_run(tmp_path / "runs" / "a-later-one")
+    assert client.get("/api/runs/a-later-one").status_code == 200
+    shutil.rmtree(tmp_path / "runs" / "tuned")
+    assert listed() == ["demo-adapt", "a-later-one"]
 
 
 def test_a_report_is_that_of_the_page_with_places_for_what_comes_late(folder, tmp_path):
@@ -189,6 +206,6 @@ def test_what_cannot_be_compared_is_refused(client):
     assert client.get("/api/compare?run=one&measure=colour").status_code == 422
     assert client.get("/api/compare?measure=std").status_code == 422
     assert client.get("/api/compare?run=two&measure=std").status_code == 404
-    assert client.get("/api/compare?measure=std" + "&run=one" * 21).status_code == 422
+
     with pytest.raises(UsageError, match="'effective_rank'"):
         comparison({}, "effective-rank")

@@ -13,7 +13,7 @@ from stopgrad.lab.ledger.scale import SCALES
 from stopgrad.lab.ledger.store import DEFAULT, TrialStore
 from stopgrad.lab.page import __main__ as command
 from stopgrad.lab.page import comparison as shown
-from stopgrad.lab.page import html
+from stopgrad.lab.page import html, measures, shipped, tables
 from stopgrad.lab.papers import EXPERIMENTS
 from stopgrad.lab.papers.halvagal2023.isoloss import CHOSEN_ON
 
@@ -86,3 +86,14 @@ def test_the_table_of_methods_is_what_the_committed_store_gives(page, committed)
     stored = [dict(zip(shown.HEAD, shown.cells(line), strict=True)) for line in table.lines(committed)]
     printed = table_of(page)
     assert printed == [{column: row[column] for column in printed[0]} for row in stored]
+
+
+@pytest.mark.ci
+def test_the_package_has_the_verdicts_of_the_store_and_every_column_is_explained():
+    rows = command.read(ROOT / DEFAULT)
+    assert [claim["summary"] for claim in shipped.read().values()] == [shipped.summary(row) for row in rows]
+    for row in rows:
+        names = tables.shown_measures(row)
+        legend = " ".join(measures.legend(row.experiment, names))
+        unnamed = [name for name in names if measures.label(name) == name != "diverged"]
+        assert [name for name in unnamed if f"`{name}`" not in legend] == [], row.experiment.id

@@ -26,23 +26,12 @@ def explore(
 ) -> None:
     """Show your runs and the theory in the browser.
 
-    The page also has the tested claims of the papers. Only this machine can open it.
+    The page also has the tested claims of the papers. Runs that start later appear by themselves. Only this
+    machine can open it.
     """
     from stopgrad.explorer.serve import serve
 
-    serve(_found(runs), store, port, open_browser=browser)
-
-
-def _found(given: list[Path] | None) -> list[Path]:
-    """Return the given run folders, and the run folders directly inside other folders."""
-    found = []
-    for path in given or [Path("runs")]:
-        inside = [path] if _is_run(path) else sorted(child for child in path.glob("*") if _is_run(child))
-        if given and not inside:
-            raise UsageError(f"{path}: not a run folder (it has no metrics.jsonl), and there is no run in it")
-        found += inside
-    return found
-
-
-def _is_run(path: Path) -> bool:
-    return (path / "metrics.jsonl").is_file()
+    for path in runs or ():
+        if not path.is_dir():
+            raise UsageError(f"{path}: no such folder; name a run, or a folder that contains runs")
+    serve(runs or [Path("runs")], store, port, open_browser=browser)

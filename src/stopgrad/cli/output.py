@@ -34,7 +34,7 @@ def percent(value: float | None) -> str:
 
 def in_words(verdict: str | None) -> str:
     """Return the doctor's verdict as the report words it, or a dash for None."""
-    from stopgrad.report.answer import NO_FAULT
+    from stopgrad.diagnostics.diagnosis import NO_FAULT
 
     return NO_FAULT if verdict == "healthy" else verdict or "-"
 

@@ -31,6 +31,8 @@ Verdict = Literal[
     "too-few-images",
 ]
 VERDICTS: tuple[str, ...] = get_args(Verdict)
+NO_FAULT = "no fault found"
+"""How the verdict "healthy" is printed."""
 COLLAPSES: tuple[Verdict, ...] = ("complete-collapse", "dimensional-collapse", "predictor-collapse")
 """The verdicts that mean a collapse."""
 COMPARABLE: tuple[Verdict, ...] = ("healthy", "unchanged-weights", "nothing-learned")

@@ -7,7 +7,7 @@ All requests only read, except those of ``label_page/``, which `stopgrad label` 
 import asyncio
 import mimetypes
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 from html import escape
@@ -35,13 +35,12 @@ from stopgrad.errors import UsageError
 from stopgrad.explorer.claims import Claims
 from stopgrad.explorer.first import FIRST
 from stopgrad.explorer.imports import ALL, RUNS, import_all
-from stopgrad.explorer.runs import Given, compared, named
+from stopgrad.explorer.runs import Given, RunList, compared
 from stopgrad.explorer.views import VIEWS, View
 from stopgrad.server.access import Access
 from stopgrad.server.guard import Guard, own_path
 from stopgrad.server.notebooks import PREFIX_HEADER
 
-MOST = 20  # runs in one picture at most
 LONGEST = 30.0  # seconds that one request may take
 NOT_GIVEN: dict[int | str, dict[str, Any]] = {404: {"description": "There is none of this name."}}
 PAGES = ("dynamics", "runs", "ledger")
@@ -54,8 +53,9 @@ def create_app(runs: Sequence[Path], store: Path, labelling: APIRouter | None = 
     Other accounts need the token ``app.state.token``: as ``?token=``, or as ``Authorization: token ...``.
 
     Args:
-        runs: run folders. The server reads only these and the ledger.
-        store: folder of the ledger's finished trials.
+        runs: run folders, or folders that contain runs, now or later. The server reads only these and the
+            ledger.
+        store: folder of the ledger's finished trials. Other claims are shown as they come with the package.
         labelling: the routes of the page "Label", which is then the first.
     """
     # the registry of Windows may name other types, which browsers refuse
@@ -69,7 +69,7 @@ def create_app(runs: Sequence[Path], store: Path, labelling: APIRouter | None = 
     app.add_exception_handler(UsageError, _refused)
     app.mount("/static/label", StaticFiles(packages=[("stopgrad.label_page", "static")]))
     app.mount("/static", StaticFiles(directory=STATIC), name="static")
-    known = named(runs)
+    known = RunList(runs)
     app.include_router(_pages(known, labelling is not None))
     if labelling is not None:
         app.include_router(labelling, prefix="/api/label")
@@ -85,7 +85,7 @@ def _refused(request: Request, error: Exception) -> Response:
     return JSONResponse({"detail": str(error)}, 422)
 
 
-def _pages(runs: Mapping[str, Given], labelling: bool) -> APIRouter:
+def _pages(runs: RunList, labelling: bool) -> APIRouter:
     router = APIRouter(include_in_schema=False)
     html, parts = (STATIC / "index.html").read_text(encoding="utf-8"), list(PAGES)
     if labelling:
@@ -93,13 +93,13 @@ def _pages(runs: Mapping[str, Given], labelling: bool) -> APIRouter:
 
     def page(request: Request) -> Response:
         path, root = own_path(request.scope), _root(request)
-        if path == "/" and runs:
+        if path == "/" and (labelling or runs.every()):
             return RedirectResponse(root + ("label" if labelling else "runs"))
         content = html.replace('="/', f'="{escape(root)}')
         if path.startswith("/label"):
             return HTMLResponse(content)
         if path.startswith("/runs"):
-            task = BackgroundTask(_ready, RUNS, runs.get(request.path_params.get("item", "")))
+            task = BackgroundTask(_ready, RUNS, runs.every().get(request.path_params.get("item", "")))
         else:
             task = BackgroundTask(_ready, ALL)
         return HTMLResponse(content, background=task)
@@ -140,20 +140,20 @@ def _theory(claims: Claims) -> APIRouter:
     return router
 
 
-def _runs(runs: Mapping[str, Given]) -> APIRouter:
+def _runs(runs: RunList) -> APIRouter:
     router = APIRouter(tags=["runs"])
 
     def known(name: str) -> Given:
-        if name not in runs:
+        if (run := runs.every().get(name)) is None:
             raise HTTPException(404, f"no run '{name}' was given")
-        return runs[name]
+        return run
 
     @router.get("/runs")
     def every() -> dict[str, Any]:
         """Return a summary of each run, and the measures by which runs can be compared."""
         from stopgrad.report.figures.curves import COMPARED
 
-        return {"runs": [run.describe() for run in runs.values()], "measures": COMPARED}
+        return {"runs": [run.describe() for run in runs.every().values()], "measures": COMPARED}
 
     @router.get("/runs/{name}", responses=NOT_GIVEN)
     def one(name: str) -> dict[str, Any]:
@@ -177,11 +177,13 @@ def _runs(runs: Mapping[str, Given]) -> APIRouter:
         return StreamingResponse(rows, media_type="text/event-stream")
 
     @router.get("/compare", responses=NOT_GIVEN)
-    def compare(run: Annotated[list[str], Query(min_length=1, max_length=MOST)], measure: str) -> Response:
+    def compare(run: Annotated[list[str], Query(min_length=1)], measure: str) -> Response:
         """Return a plot of one measure over the epochs of several runs."""
         from stopgrad.explorer.pictures import shown
 
-        return JSONResponse(shown(compared([known(name) for name in run], measure)))
+        every = runs.every()
+        chosen = [every.get(name) or known(name) for name in run]
+        return JSONResponse(shown(compared(chosen, measure, list(every))))
 
     return router
 
@@ -251,4 +253,5 @@ def _trained(view: View, claims: Claims) -> Any:
 
 def _described(view: View) -> dict[str, Any]:
     controls = [{"kind": type(control).__name__.lower(), **vars(control)} for control in view.controls]
-    return {**vars(view), "controls": controls, "trained": bool(view.trained)}
+    record = "This is a linear model, and no forecast for your runs."
+    return {**vars(view), "controls": controls, "trained": bool(view.trained), "record": record}

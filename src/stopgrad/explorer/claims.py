@@ -7,18 +7,20 @@ from typing import TYPE_CHECKING, Any
 
 from fastapi import HTTPException
 
-from stopgrad.errors import UsageError
 from stopgrad.explorer.imports import before_drawing
+from stopgrad.lab.page import shipped
 
 if TYPE_CHECKING:
     from stopgrad.lab.ledger.rows import Row
 
+SHIPPED = '<p class="note">These results come with the package. The command below repeats them.</p>'
+
 
 class Claims:
-    """The ledger of a store. It is read once, on first use.
+    """The claims that are finished in a store, and all others as they come with the package.
 
     Args:
-        store: folder of finished trials.
+        store: folder of finished trials. It is read once, on first use, and need not exist.
     """
 
     def __init__(self, store: Path) -> None:
@@ -27,55 +29,36 @@ class Claims:
 
     def every(self) -> list[dict[str, Any]]:
         """Return a summary of each claim."""
-        from stopgrad.lab.page import html, tables
-
-        return [
-            {
-                "id": row.experiment.id,
-                "paper": tables.NAMES[row.experiment.paper],
-                "title": row.experiment.title,
-                "section": row.experiment.section,
-                "verdict": tables.outcome(row),
-                "tone": html.TONES.get(tables.outcome(row), "none"),
-                "why": tables.why(row),
-                "seeds": tables.seeds(row),
-                "verdicts": [
-                    {
-                        "where": one.where,
-                        "verdict": tables.outcome(one),
-                        "tone": html.TONES.get(tables.outcome(one), "none"),
-                    }
-                    for one in (row, *(there for there in row.elsewhere.values() if there.verdict))
-                ],
-            }
-            for row in self.rows.values()
-        ]
+        claims = {name: claim["summary"] | {"shipped": True} for name, claim in shipped.read().items()}
+        claims |= {name: shipped.summary(row) | {"shipped": False} for name, row in self.rows.items()}
+        return list(claims.values())
 
     def one(self, name: str) -> dict[str, Any]:
         """Return a claim with its numbers and picture as HTML, and the command that reproduces it."""
-        if name not in self.rows:
-            raise HTTPException(404, f"no claim '{name}'")
-        before_drawing()
-        from stopgrad.lab.page import html
+        if name in self.rows:
+            before_drawing()
+            from stopgrad.lab.page import html
 
-        return {"id": name, "html": html.experiment(self.rows[name]), "command": f"stopgrad reproduce {name}"}
+            content = html.experiment(self.rows[name])
+        elif name in shipped.read():
+            content = shipped.read()[name]["html"] + SHIPPED
+        else:
+            raise HTTPException(404, f"no claim '{name}'")
+        return {"id": name, "html": content, "command": f"stopgrad reproduce {name}"}
 
     def picture(self, name: str) -> dict[str, Any] | None:
         """Return the data of a claim's picture, or None if there are no results to draw."""
-        if not self.store.is_dir() or not self.rows[name].finished:
-            return None
         from stopgrad.explorer.pictures import framed
-        from stopgrad.lab.page import html
 
-        sketch = html.draw(self.rows[name])
-        return None if sketch is None else {"name": name, **framed(sketch.content())}
+        content = shipped.picture(self.rows[name]) if name in self.rows else shipped.read()[name]["picture"]
+        return None if content is None else {"name": name, **framed(content)}
 
     @property
     def rows(self) -> "dict[str, Row]":
-        """Claims by name.
+        """The claims that have a verdict in the store, at any scale, by name.
 
         Raises:
-            UsageError: if the store does not exist or cannot be read.
+            UsageError: if the store cannot be read.
         """
         with self._lock:
             return self._read
@@ -83,7 +66,12 @@ class Claims:
     @cached_property
     def _read(self) -> "dict[str, Row]":
         if not self.store.is_dir():
-            raise UsageError(f"{self.store}: no ledger here; `stopgrad reproduce all` makes one")
+            return {}
         from stopgrad.lab.page.__main__ import read
 
-        return {row.experiment.id: row for row in read(self.store)}
+        rows = read(self.store)
+        return {
+            row.experiment.id: row
+            for row in rows
+            if any(one.verdict for one in (row, *row.elsewhere.values()))
+        }

@@ -26,7 +26,7 @@ def drawn(
     """
     try:
         with solver.cancel_when(unwanted):
-            return {"pictures": [_drawn(name, values) for name in view.figures]}
+            return {"pictures": [_drawn(name, values) for name in view.figures], "idle": view.idle(values)}
     except solver.GivenUp:
         return None
 

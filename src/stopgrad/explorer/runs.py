@@ -1,21 +1,22 @@
 """The runs that the explorer was given: their list, their reports, and events when their files change.
 
-Requests contain the name of a run's folder, never a path. The path is resolved when the server starts. Links
+Requests contain the name of a run's folder, never a path. The path is resolved when the run is found. Links
 that lead out of the folder are not followed.
 """
 
 import asyncio
 import json
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
+from itertools import chain, count
 from pathlib import Path
 from threading import Lock
 from typing import TYPE_CHECKING, Any, Literal
 
 from stopgrad.errors import UsageError
 from stopgrad.explorer.imports import before_drawing
-from stopgrad.stored.run import Run
+from stopgrad.stored.run import Run, RunFolder
 
 if TYPE_CHECKING:
     from plotly.graph_objects import Figure
@@ -129,24 +130,48 @@ class Given:
             await asyncio.sleep(EVERY)
 
 
-def named(paths: Sequence[Path]) -> dict[str, Given]:
-    """Return the runs by folder name. If a name is already taken, a number is added to it."""
-    runs: dict[str, Given] = {}
-    for path in paths:
-        whole = path.resolve()
-        name, count = whole.name, 2
-        while name in runs:
-            name, count = f"{whole.name}-{count}", count + 1
-        runs[name] = Given(name, whole)
-    return runs
+class RunList:
+    """The runs in some folders, and up to two levels below them. A run keeps its name once it is found."""
+
+    def __init__(self, folders: Sequence[Path]) -> None:
+        self._folders = [folder.resolve() for folder in folders]
+        self._known: dict[Path, Given] = {}
+        self._lock = Lock()
+
+    def every(self) -> dict[str, Given]:
+        """Look for new runs, and return all that exist by name, in the order in which they were found."""
+        with self._lock:
+            for folder in self._folders:
+                for name, path in _runs_in(folder):
+                    if path not in self._known:
+                        self._known[path] = Given(self._free(name), path)
+            return {run.name: run for run in self._known.values() if run.path.is_dir()}
+
+    def _free(self, name: str) -> str:
+        taken = {run.name for run in self._known.values()}
+        return next(one for one in chain([name], (f"{name}-{i}" for i in count(2))) if one not in taken)
 
 
-def compared(runs: Sequence[Given], measure: str) -> "Figure":
-    """Plot one measure over the epochs of several runs."""
+def _runs_in(folder: Path) -> Iterator[tuple[str, Path]]:
+    """Yield names and resolved paths. A run in a subfolder is named after both, as "demo-adapt"."""
+    if RunFolder(folder).is_run():
+        yield folder.name, folder
+        return
+    for log in sorted([*folder.glob("*/metrics.jsonl"), *folder.glob("*/*/metrics.jsonl")]):
+        run = log.parent
+        if run.parent == folder or not RunFolder(run.parent).is_run():  # not a part of another run
+            yield "-".join(run.relative_to(folder).parts), run.resolve()
+
+
+def compared(runs: Sequence[Given], measure: str, among: Sequence[str]) -> "Figure":
+    """Plot one measure over the epochs of several runs. ``among`` names all runs, for their colours."""
     before_drawing()
-    from stopgrad.report.figures.curves import comparison
+    from stopgrad.report.figures.curves import comparison, to_the_end
 
-    return comparison({run.name: run.run().epochs for run in runs}, measure)
+    read = {given.name: given.run() for given in runs}
+    return comparison(
+        {name: to_the_end(run.epochs, run.summary) for name, run in read.items()}, measure, among
+    )
 
 
 def _state(folder: Path, name: str) -> tuple[int, int]:

@@ -88,6 +88,15 @@ class View:
         axes = frozenset(str(values[name]).partition("=")[0] for name in self.apart or ())
         return self.trained.get(axes, ())
 
+    def idle(self, values: Mapping[str, Any]) -> list[str]:
+        """Return the controls that have no effect with these values."""
+        idle = {str(values[name]).partition("=")[0] for name in self.apart or ()}  # the axes
+        if values.get("fixed_tau", OFF) != OFF:
+            idle |= {"beta", "tau0"}
+        if values.get("variant") == "no-predictor":
+            idle |= {"exponent", "eps"}
+        return [control.name for control in self.controls if control.name in idle]
+
     @property
     def query(self) -> type[BaseModel]:
         """Pydantic model of a request. It checks the range of each control and forbids other arguments."""
@@ -153,7 +162,7 @@ VIEWS: dict[str, View] = {
             "only in part (Tian et al. 2021, appendix D, Fig. 10).",
             ("tian2021-fig10",),
             (
-                Slider("l_d", "λ_d, what two views share", 0, 1, 0.5),
+                Slider("l_d", "λ_d, what two views share", 0.01, 1, 0.5),
                 Slider("l_s", "λ_s, one view's variance", 1, 4, 1.0),
                 ALPHA_P, Slider("beta", BETA.label, 0.01, 10, 1.0, "log"),
             ),
@@ -196,8 +205,8 @@ VIEWS: dict[str, View] = {
         ),
         View(
             "continuing", "Pretrained", "Training from pretrained weights",
-            "If you start from pretrained weights, you want to keep their features and to learn new ones. A "
-            "slow target keeps more, and a fast one learns more.",
+            "If you start from pretrained weights, you want to keep their features and to learn new ones. "
+            "The picture shows how much of both each kind of target achieves.",
             ("continuing",),
             (
                 Slider("strength", "w(0), strength of the start's features", 0.05, 2, 1.0),
@@ -208,8 +217,8 @@ VIEWS: dict[str, View] = {
         View(
             "phase", "Phase diagram", "Phase diagram over any two parameters",
             "Each point is a mode at the end of the time axis. For the weight decay with α_p or β, we also "
-            "trained networks. Their results are below, with the boundary that the theory predicts for their "
-            "data.",
+            "trained networks. If you choose these axes, their results appear below, with the boundary that "
+            "the theory predicts for their data.",
             ("phase-diagram",),
             (
                 Choice("x", "horizontal axis", AXES, "eta=0:0.4:41"),

@@ -5,6 +5,8 @@ from collections.abc import Mapping
 from textwrap import wrap
 from typing import Any
 
+from stopgrad.diagnostics.diagnosis import NO_FAULT
+
 WIDTH = 80
 ACCURACIES = {"knn": "kNN", "linear_probe": "linear"}
 MEASURES = {"std": ("std", ".2f"), "effective_rank": ("rank", ".1f")}
@@ -25,7 +27,7 @@ def table_lines(rows: Mapping[str, Mapping[str, Any]], test: int, labelled: bool
             footnotes.append(f"{mark} {' '.join(row['footnotes'])}")
         figures = [_cell(row.get(key), ".1%") for key in accuracies]
         figures += [_cell(row.get(key), form) for key, (_, form) in MEASURES.items()]
-        cells.append([f"{name} {mark}".rstrip(), *figures, row.get("verdict", "")])
+        cells.append([f"{name} {mark}".rstrip(), *figures, _verdict(row)])
     first, *widths, _ = (max(map(len, column)) for column in zip(*cells, strict=True))
     table = [
         "  ".join([name.ljust(first), *map(str.rjust, figures, widths), verdict]).rstrip()
@@ -34,6 +36,10 @@ def table_lines(rows: Mapping[str, Mapping[str, Any]], test: int, labelled: bool
     legend = wrap(f"{OF_ACCURACIES} {OF_MEASURES}" if labelled else OF_MEASURES, WIDTH)
     below = [line for footnote in footnotes for line in wrap(footnote, WIDTH, subsequent_indent="    ")]
     return [table[0], "-" * max(map(len, table)), *table[1:], "", *legend, *below]
+
+
+def _verdict(row: Mapping[str, Any]) -> str:
+    return NO_FAULT if row.get("verdict") == "healthy" else str(row.get("verdict", ""))
 
 
 def _cell(value: float | None, form: str) -> str:

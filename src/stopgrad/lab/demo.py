@@ -19,6 +19,7 @@ from textwrap import fill
 from typing import Any, NamedTuple
 
 from stopgrad._utils.shell import escape_unprintable, quote
+from stopgrad.diagnostics.diagnosis import COLLAPSES
 from stopgrad.errors import UsageError
 from stopgrad.lab._demo_table import WIDTH, table_lines
 from stopgrad.lab._demo_workers import workers
@@ -30,6 +31,7 @@ ARMS = {
     "supervised": "supervised",
     ADAPT: ADAPT,
 }
+REPORTED = ("directpred", COLLAPSING, ADAPT)
 RAW = "raw pixels"
 SECONDS = 120
 """Time limit of each training on a folder. It is doubled if no run fits into it."""
@@ -87,7 +89,9 @@ def _demo(images: Path | None, out: Path | None) -> None:
             print(fill(note, WIDTH, break_long_words=False, break_on_hyphens=False))
     if not counts.labelled:
         print("Accuracy needs a subfolder for each class. Compare the reports by eye instead.")
-    print("", *(f"report  {out / arm / 'report.html'}" for arm in ("directpred", ADAPT)), sep="\n")
+    print("", *(f"report  {out / arm / 'report.html'}" for arm in REPORTED), sep="\n")
+    print("", "See the collapse in the curves of all runs, and the theory behind it:", sep="\n")
+    print(f"    {_program()} explore {quote(str(out))}")
     start = "FOLDER" if images is None else quote(str(out / ADAPT))
     print("", "Next, label a few of your images and classify them all:", sep="\n")
     print(f"    {_program()} label {start}")
@@ -171,7 +175,7 @@ def _train(data: str, out: Path, arm: str, seconds: float | None) -> Row:
     evaluation = {"raw": False, "control": arm == "directpred"}
     length: dict[str, Any] = {"time": seconds, "evaluation": evaluation}
     if seconds is None:
-        length = {"epochs": EPOCHS, "evaluation": {**evaluation, "every": 4}}
+        length = {"epochs": EPOCHS, "evaluation": {**evaluation, "every": 1 if arm == COLLAPSING else 4}}
     try:
         return jobs.pretrain(
             data, arm, out / arm, on_collapse="stop" if arm == COLLAPSING else None, quiet=True, **length
@@ -205,7 +209,8 @@ def _footnotes(folder: Path, counts: _Counts) -> list[str]:
 
     run = Run(folder)
     said, adapted = [], run.summary.get("adapted", {})
-    if folder.name == COLLAPSING and run.summary["epochs"] < run.settings["epochs"]:
+    is_short = folder.name == COLLAPSING and run.summary["epochs"] < run.settings["epochs"]
+    if is_short and run.summary["verdict"] in COLLAPSES:  # a time limit may shorten it too
         said.append(f"It was stopped after epoch {run.summary['epochs']}, because it had collapsed.")
     if weights := [source["weights"] for source in run.settings.get("sources", ())]:
         said.append(

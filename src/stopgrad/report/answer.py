@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any, Literal, TypeGuard
 
 from stopgrad._utils.shell import quote, quote_path
-from stopgrad.diagnostics.diagnosis import Diagnosis
+from stopgrad.diagnostics.diagnosis import NO_FAULT, Diagnosis
 from stopgrad.diagnostics.remedies import LOOK, OTHER_METHOD, as_flags
 from stopgrad.report import finetuned
 from stopgrad.report.cautions import cautions
@@ -16,7 +16,6 @@ from stopgrad.report.published import comparison
 from stopgrad.stored.run import Run
 
 Tone = Literal["good", "bad", "open", "none"]
-NO_FAULT = "no fault found"
 NOT_FINITE = "the vectors contain NaN or infinity."
 MEANING = {
     "healthy": "The spread and the rank of the vectors are above the thresholds for a collapse.",

@@ -36,7 +36,7 @@ def regime(mode: Modes) -> tuple[Name, str]:
     """
     eta, kappa, tau = _numbers(mode)
     if not mode.held and mode.beta.item() == 0:
-        return "frozen-target", "The target never moves (β = 0): the network learns what it was at the start."
+        return "frozen-target", "The target never moves (β = 0): it keeps its weights from the start."
     if eta == 0:
         return "no-decay", "No weight decay: whole lines are fixed points, and the start is never forgotten."
     low, most = (share * tau**2 / kappa for share in WINDOW)

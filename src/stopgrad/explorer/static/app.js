@@ -7,7 +7,8 @@ import { Runs } from "./runs.js";
 
 const PARTS = { dynamics: Dynamics, runs: Runs, ledger: Ledger, label: Label };
 const main = document.getElementById("view");
-let shown = null;
+const places = new Map(); // path of a list -> how far it was scrolled when it was left
+let shown = null, shownPath = null;
 
 async function show() {
   const [part = "", item = ""] = location.pathname.slice(ROOT.length).split("/").filter(Boolean).map(decodeURIComponent);
@@ -17,12 +18,18 @@ async function show() {
     link.toggleAttribute("aria-current", here);
     if (here) link.setAttribute("aria-current", "page");
   }
+  if (shownPath) places.set(shownPath, scrollY);
+  shownPath = null;
   shown?.leave?.();
   const root = document.createElement("div");
   main.replaceChildren(root);
   shown = new PARTS[name](root);
   try {
     await shown.enter(item, new URLSearchParams(location.search));
+    if (root.isConnected && ["ledger", "runs"].includes(name)) {
+      shownPath = item ? null : location.pathname;
+      if (places.has(shownPath)) scrollTo(0, places.get(shownPath));
+    }
   } catch (error) {
     root.replaceChildren(Object.assign(document.createElement("p"), { textContent: error.message, role: "alert" }));
   }
@@ -36,6 +43,7 @@ document.addEventListener("click", (event) => {
   show();
   main.focus({ preventScroll: true });
 });
+history.scrollRestoration = "manual"; // the browser would scroll before the list is there
 addEventListener("popstate", show);
 // relative addresses would change their meaning with the view
 for (const link of document.querySelectorAll("nav a, link[rel=icon]")) link.href = new URL(link.href).pathname;

@@ -66,6 +66,14 @@ class Slider {
     return this.whole ? Math.round(inside) : inside;
   }
 
+  /** Greys the slider out while it has no effect on the pictures. */
+  rest(idle) {
+    this.idle = idle;
+    this.element.classList.toggle("idle", idle);
+    this.element.title = idle ? "No effect with the other settings" : "";
+    for (const input of [this.range, this.number]) input.disabled = idle || this.current === null;
+  }
+
   get value() { return this.current; }
 
   set value(value) { this.set(value === null ? null : this.within(value)); }
@@ -73,7 +81,7 @@ class Slider {
   set(value) {
     this.current = value === null ? null : Number(value.toPrecision(4));
     if (this.switch) this.switch.checked = value === null;
-    for (const input of [this.range, this.number]) input.disabled = value === null;
+    for (const input of [this.range, this.number]) input.disabled = value === null || Boolean(this.idle);
     if (value === null) { this.number.value = ""; return; }
     this.last = this.current;
     this.number.value = this.current;

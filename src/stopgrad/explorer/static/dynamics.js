@@ -26,7 +26,7 @@ export class Dynamics {
     this.root.replaceChildren(
       this.tabs(),
       make("section", {}, make("h1", { textContent: this.view.title }), make("p", { textContent: this.view.about }),
-        make("p", { className: "note", textContent: "This is a linear model, and no forecast for your runs." })),
+        make("p", { className: "note", textContent: this.view.record })),
       make("div", { className: "lab" }, form, make("div", {}, this.regime, this.charts, this.measured)),
     );
     this.keepApart();
@@ -117,6 +117,7 @@ export class Dynamics {
       } catch (error) {
         if (error.name === "AbortError") continue;
         this.regime.replaceChildren(make("p", { className: "wrong", textContent: error.message }));
+        this.charts.hidden = true; // they are those of other values
       }
     }
     this.busy = false;
@@ -149,6 +150,9 @@ export class Dynamics {
       this.pictures.push(picture);
       this.charts.append(picture.element);
     }
+    for (const one of this.controls) one.rest?.(answer.idle.includes(one.name));
+    this.regime.replaceChildren();
+    this.charts.hidden = false;
     if (this.view.says) {
       const [first] = answer.pictures;
       this.regime.replaceChildren(...first.reading.map((line) => make("p", { textContent: line })));

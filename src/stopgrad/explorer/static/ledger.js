@@ -8,6 +8,8 @@ const FILTERS = ["paper", "verdict"];
 const values = (claim, key) => (key === "verdict" ? claim.verdicts : [claim]).map((one) => one[key]);
 
 export class Ledger {
+  static filters = ""; // the query of the list that was shown last
+
   constructor(root) {
     this.root = root;
   }
@@ -44,9 +46,12 @@ export class Ledger {
   list() {
     const chosen = this.selects.filter((one) => one.select.value);
     const query = new URLSearchParams(chosen.map((one) => [one.key, one.select.value])).toString();
-    history.replaceState(null, "", `${ROOT}ledger${query ? `?${query}` : ""}`);
+    Ledger.filters = query ? `?${query}` : "";
+    history.replaceState(null, "", `${ROOT}ledger${Ledger.filters}`);
     const shown = this.claims.filter((claim) => chosen.every((one) => values(claim, one.key).includes(one.select.value)));
-    this.count.textContent = `${shown.length} of ${this.claims.length} claims`;
+    const shipped = shown.filter((claim) => claim.shipped).length;
+    const origin = shipped ? `. ${shipped === shown.length ? "All" : `${shipped} of them`} with the results that come with the package.` : "";
+    this.count.textContent = `${shown.length} of ${this.claims.length} claims${origin}`;
     this.rows.replaceChildren(...shown.map((claim) => make("tr", {},
       make("td", {}, make("a", { href: `${ROOT}ledger/${claim.id}`, textContent: claim.id })),
       make("td", { textContent: claim.title }),
@@ -60,10 +65,10 @@ export class Ledger {
     document.title = `${name} – stopgrad explorer`;
     const claim = await ask(`${ROOT}api/ledger/${encodeURIComponent(name)}`);
     const body = make("div", { className: "markup" });
-    const back = make("p", {}, make("a", { href: `${ROOT}ledger`, textContent: "All claims" }));
+    const back = make("p", {}, make("a", { href: `${ROOT}ledger${Ledger.filters}`, textContent: "All claims" }));
     const buttons = make("div", { className: "buttons" }, copier("Copy link", () => location.href),
       copier("Copy as command", () => claim.command));
-    this.root.replaceChildren(back, body, buttons);
+    this.root.replaceChildren(back, body, make("pre", { tabIndex: 0, textContent: claim.command }), buttons);
     await plotly;
     await fill(body, claim.html);
   }

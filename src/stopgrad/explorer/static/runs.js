@@ -3,6 +3,9 @@ import { fill } from "./markup.js";
 import { ask, make, Picture, plotly, ROOT } from "./page.js";
 
 const PAUSE = 1500; // ms between two redrawings of a live run
+const LOOK = 3000; // ms between two looks for new runs
+const TICKED = 6; // runs that are compared at first
+const wait = (ms) => new Promise((resolve) => { setTimeout(resolve, ms); });
 
 export class Runs {
   constructor(root) {
@@ -21,27 +24,42 @@ export class Runs {
   async every(query) {
     document.title = "Runs – stopgrad explorer";
     const { runs, measures } = await ask(`${ROOT}api/runs`);
-    const heading = make("section", {}, make("h1", { textContent: "Runs" }));
-    this.root.replaceChildren(heading);
-    if (!runs.length) {
-      heading.append(make("p", { textContent: "No run was given: stopgrad explore RUN [RUN ...]" }));
-      return;
+    this.ticked = query.has("run") || query.has("measure") ? new Set(query.getAll("run")) : null; // null: the first few
+    this.measure = make("select", {}, ...Object.entries(measures).map(([value, textContent]) => make("option", { value, textContent })));
+    const usual = runs.some((run) => run.knn != null) || !runs.length ? "knn" : "effective_rank";
+    this.measure.value = query.get("measure") in measures ? query.get("measure") : usual;
+    this.measure.addEventListener("change", () => this.choose());
+    this.listed = make("div");
+    this.picture = new Picture();
+    this.undrawn = make("p", { className: "note", role: "status" });
+    this.root.replaceChildren(
+      make("section", {}, make("h1", { textContent: "Runs" }), this.listed),
+      make("section", {}, make("h2", { textContent: "Compared" }),
+        make("label", { className: "choice narrow" }, "measure", this.measure), this.picture.element, this.undrawn));
+    await this.list(runs);
+    this.watch();
+  }
+
+  /** Shows runs that start later, and the progress of those that train. A failed request is made again. */
+  async watch() {
+    for (await wait(LOOK); !this.left; await wait(LOOK)) {
+      const found = await ask(`${ROOT}api/runs`).catch(() => null);
+      if (found && !this.left && (this.failed || JSON.stringify(found.runs) !== this.shown)) await this.list(found.runs);
     }
-    const asked = query.getAll("run");
+  }
+
+  async list(runs) {
+    this.shown = JSON.stringify(runs);
+    const focused = document.activeElement?.ariaLabel, place = this.listed.firstChild?.scrollTop;
     this.boxes = runs.map((run, i) => make("input", {
       type: "checkbox", value: run.name, ariaLabel: `compare ${run.name}`, disabled: "problem" in run,
-      checked: !("problem" in run) && (asked.length ? asked.includes(run.name) : i < 6),
+      checked: !("problem" in run) && (this.ticked?.has(run.name) ?? i < TICKED), onchange: () => this.choose(),
     }));
-    this.measure = make("select", {}, ...Object.entries(measures).map(([value, textContent]) => make("option", { value, textContent })));
-    this.measure.value = query.get("measure") in measures ? query.get("measure") : Object.keys(measures)[0];
-    heading.append(this.table(runs), make("p", {
-      className: "note",
-      textContent: "A run's start is its untrained encoder, or its pretrained network, measured on the same images.",
-    }));
-    this.picture = new Picture();
-    this.root.append(make("section", {}, make("h2", { textContent: "Compared" }),
-      make("label", { className: "choice narrow" }, "measure", this.measure), this.picture.element));
-    for (const one of [...this.boxes, this.measure]) one.addEventListener("change", () => this.compare());
+    const note = runs.length ? "A run's start is its untrained encoder, or its pretrained network, measured on the same images."
+      : "There is no run yet. Runs appear here as soon as they start.";
+    this.listed.replaceChildren(...(runs.length ? [this.table(runs)] : []), make("p", { className: "note", textContent: note }));
+    this.listed.firstChild.scrollTop = place ?? 0;
+    this.boxes.find((box) => box.ariaLabel === focused)?.focus({ preventScroll: true });
     await this.compare();
   }
 
@@ -61,13 +79,40 @@ export class Runs {
       make("tbody", {}, ...lines)));
   }
 
+  get chosen() {
+    return this.boxes.filter((box) => box.checked).map((box) => box.value);
+  }
+
+  get query() {
+    return new URLSearchParams([...this.chosen.map((name) => ["run", name]), ["measure", this.measure.value]]);
+  }
+
+  choose() {
+    this.ticked = new Set(this.chosen);
+    history.replaceState(null, "", `${ROOT}runs?${this.query}`);
+    this.compare();
+  }
+
+  /** Draws the ticked runs, and names those that have nothing to draw. */
   async compare() {
-    const query = new URLSearchParams([
-      ...this.boxes.filter((box) => box.checked).map((box) => ["run", box.value]), ["measure", this.measure.value],
-    ]);
-    history.replaceState(null, "", `${ROOT}runs?${query}`);
-    if (!query.has("run")) return;
-    await this.picture.draw(await ask(`${ROOT}api/compare?${query}`));
+    const { chosen } = this, query = String(this.query);
+    let content = null, words = this.boxes.length ? "Tick the runs to compare." : "";
+    this.failed = false;
+    try {
+      if (chosen.length) content = await ask(`${ROOT}api/compare?${query}`);
+    } catch (error) {
+      words = error.message;
+      this.failed = true;
+    }
+    if (this.left || query !== String(this.query)) return; // a later choice is under way
+    if (content) {
+      const drawn = new Set(content.data.map((trace) => trace.meta));
+      const without = chosen.filter((name) => !drawn.has(name));
+      words = without.length ? `This measure has no curve for: ${without.join(", ")}.` : "";
+    }
+    this.undrawn.textContent = words;
+    this.picture.element.hidden = !content?.data.length;
+    if (content?.data.length) await this.picture.draw(content);
   }
 
   async one(name) {
@@ -86,12 +131,17 @@ export class Runs {
       while (wanted && !this.left) {
         wanted = false;
         version += 1;
-        const [report] = await Promise.all([ask(address), plotly]);
-        await fill(header, report.header);
-        await fill(body, withParts(report.sections.join(""), late));
-        live.textContent = `As of ${new Date().toLocaleTimeString()}${report.ended ? "; the run has ended." : "; the page follows the run."}`;
-        for (const { dataset } of body.querySelectorAll(".late")) follow(dataset.part);
-        await new Promise((resolve) => { setTimeout(resolve, PAUSE); });
+        try {
+          const [report] = await Promise.all([ask(address), plotly]);
+          await fill(header, report.header);
+          await fill(body, withParts(report.sections.join(""), late));
+          live.textContent = `As of ${new Date().toLocaleTimeString()}${report.ended ? "; the run has ended." : "; the page follows the run."}`;
+          for (const { dataset } of body.querySelectorAll(".late")) follow(dataset.part);
+        } catch (error) {
+          wanted = error.status !== 404;
+          live.textContent = `${error.message}${wanted ? " (trying again)" : ""}`;
+        }
+        await wait(PAUSE);
       }
       busy = false;
     };

@@ -20,7 +20,7 @@ from stopgrad.lab.ledger.rows import Row, read_row
 from stopgrad.lab.ledger.scale import SCALES
 from stopgrad.lab.ledger.schema import Experiment
 from stopgrad.lab.ledger.store import DEFAULT, TrialStore
-from stopgrad.lab.page import html, markdown
+from stopgrad.lab.page import html, markdown, shipped
 from stopgrad.lab.page.theory_vs_runs import record
 from stopgrad.lab.papers import EXPERIMENTS
 from stopgrad.report.page import write_page
@@ -53,6 +53,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
             write_page(HTML, html.render(rows))
             for path, page in pages(rows).items():
                 write_text(path, page)
+            shipped.write(rows)
         elif chosen.photographs:
             write_page(chosen.photographs / HTML.name, html.render(rows))
             print(f"Open {chosen.photographs / HTML.name} to see the results.")

@@ -26,6 +26,7 @@ SEE = (
     "Dots are seeds. A square is their mean with its standard deviation. A diamond is the paper's number, "
     "and the dashed line is the untrained encoder."
 )
+COMPUTED = "Dots are trials, and a square is their mean. The table below explains the measures."
 
 
 def draw(row: Row, names: Sequence[str] = ()) -> style.Sketch:
@@ -36,11 +37,12 @@ def draw(row: Row, names: Sequence[str] = ()) -> style.Sketch:
     the measures that the rule reads.
     """
     read = [name for name in measures.read_by(row.experiment.rule) if not measures.is_event(name)]
-    numbers, names = row.numbers, names or list(dict.fromkeys(["linear_probe", "z.std", *read]))[:MOST_PANELS]
-    shown = [n for n in names if any(n in v for of_seed in numbers.values() for v in of_seed.values())]
+    recorded = {name for record in row.finished for name in record.result.numbers}
+    usual = list(dict.fromkeys(name for name in ("linear_probe", "z.std", *read) if name in recorded))
+    shown = [name for name in names if name in recorded] if names else usual[:MOST_PANELS]
     figure = style.sketch(
         escape(row.experiment.title),
-        SEE,
+        SEE if row.experiment.kind == "training" else COMPUTED,
         panels=[escape(measures.label(name)) if len(shown) > 1 else "" for name in shown] or [""],
         height=PITCH * max(2, len(row.arms)),
         gap=0.05,

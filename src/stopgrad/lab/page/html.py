@@ -1,12 +1,13 @@
 """The ledger as one HTML page that works offline, with the papers' figures redrawn from our data."""
 
+import re
 from collections.abc import Callable, Iterable, Sequence
 from functools import cache
 from html import escape
 
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.rules import CONDITIONAL, FAILS, HOLDS, UNDECIDED, UNREACHABLE
-from stopgrad.lab.page import arms, tables
+from stopgrad.lab.page import arms, measures, tables
 from stopgrad.lab.page.theory_vs_runs import section as theory_vs_runs
 from stopgrad.report import sections
 from stopgrad.report.page import frame, panel, section
@@ -54,13 +55,13 @@ def render(rows: Sequence[Row]) -> str:
 
 
 def draw(row: Row) -> Sketch | None:
-    """Return the picture of an experiment; for a training without one, its arms and measures."""
+    """Return the picture of an experiment; if it has none of its own, its arms and measures."""
     own = row.experiment
     if own.figure is not None:
         return _sketch(own.figure)
     if own.picture is not None:
         return own.picture(row)
-    return arms.draw(row) if own.kind == "training" else None
+    return arms.draw(row)
 
 
 @cache
@@ -95,21 +96,23 @@ def _on_page(sketch: Sketch) -> Figure:
     return shown.update_layout(title=None, margin=margin, height=height)
 
 
-def experiment(row: Row) -> str:
-    """Return the section of one experiment: verdict, claim, picture, numbers and rule."""
+def experiment(row: Row, dated: bool = True) -> str:
+    """Return the section of one experiment: claim, verdict, picture, numbers and rule.
+
+    With ``dated``, it says how many trials older source code has made. That changes with the code.
+    """
     own = row.experiment
     numbers = tables.arms(row)
     body = (
-        _verdict(row, f"{row.where.capitalize()}: ")
+        f'<p><b>Claim.</b> {escape(own.claim)} <span class="note">{escape(own.section)}</span></p>'
+        + _verdict(row, f"{row.where.capitalize()}: ")
         + "".join(_verdict(there, f"On {scale}: ") for scale, there in row.elsewhere.items())
-        + f"<p><b>Claim.</b> {escape(own.claim)} "
-        f'<span class="note">{escape(own.section)}</span></p>'
         + "".join(f"<p><b>{name}.</b> {escape(text)}</p>" for name, text in tables.notes(row).items())
         + _drawing(row)
         + "".join(f"<h3>On {scale}</h3>{_drawing(there)}" for scale, there in row.elsewhere.items())
-        + (table(numbers) if len(numbers.head) > 1 else "")
-        + _judged(row, escape(tables.origin(row)))
-        + "".join(_judged(there, f"The rule on {scale}") for scale, there in row.elsewhere.items())
+        + (table(numbers) + _legend(row) if len(numbers.head) > 1 else "")
+        + _judged(row, escape(tables.origin(row)), dated)
+        + "".join(_judged(there, f"The rule on {scale}", dated) for scale, there in row.elsewhere.items())
     )
     name = f"{own.id}: {own.title}"
     return _of(section(own.id, name, body), f"is-{_class(row)} of-{own.paper}")
@@ -124,10 +127,16 @@ def _drawing(row: Row) -> str:
     return "" if drawing is None else picture(drawing, row.experiment.title)
 
 
-def _judged(row: Row, name: str) -> str:
+def _legend(row: Row) -> str:
+    """Return what the columns of the table of numbers mean."""
+    paragraphs = measures.legend(row.experiment, tables.shown_measures(row))
+    return "".join(sections.note(re.sub("`+([^`]+)`+", r"<b>\1</b>", escape(text))) for text in paragraphs)
+
+
+def _judged(row: Row, name: str, dated: bool) -> str:
     """Return the parts of the rule, and the cost of the trials."""
     rule = _parts(tables.parts(row.experiment.rule, row.verdict))
-    cost = sections.note(escape(f"{tables.cost(row)}. {tables.older(row)}"))
+    cost = sections.note(escape(f"{tables.cost(row)}. {tables.older(row) if dated else ''}"))
     return f"<details><summary>{name}</summary>{rule}</details>{cost}"
 
 

@@ -1,6 +1,11 @@
 """How measures are named, ordered and rounded on the ledger's pages, and which of them a rule reads."""
 
+import inspect
+import re
+from collections.abc import Sequence
+
 from stopgrad.lab.ledger.rules import DecisionRule
+from stopgrad.lab.ledger.schema import Experiment
 from stopgrad.lab.ledger.statistics import MeanAndStd
 from stopgrad.report.accuracies import ACCURACIES
 
@@ -27,6 +32,22 @@ def label(measure: str) -> str:
     if node in NODES and name in OF_NODE:
         return OF_NODE[name].format(NODES[node])
     return ACCURACIES.get(measure, measure)
+
+
+def legend(experiment: Experiment, shown: Sequence[str]) -> list[str]:
+    """Return paragraphs that explain the measures which have no `label`, with their names in backticks.
+
+    They come from the docstrings of the functions that compute them.
+    """
+    own = [name for name in shown if label(name) == name and name != "diverged"]
+    text = inspect.getdoc(experiment.function) if experiment.function else None
+    paragraphs = [" ".join(one.removeprefix("- ").split()) for one in re.split(r"\n\n|\n- ", text or "")]
+    found = [one for one in paragraphs if any(f"`{name}`" in one for name in own)]
+    for name in own:
+        if name in experiment.derived and not any(f"`{name}`" in one for one in found):
+            first = (inspect.getdoc(experiment.derived[name]) or "").partition("\n")[0]
+            found.append(f"`{name}`: {first.removeprefix('Return ')}")
+    return found
 
 
 def is_event(measure: str) -> bool:

@@ -259,7 +259,7 @@ def arms(row: Row) -> Table:
     rank, and the epoch when the modes arrive. If a value is missing for some of the experiment's seeds, the
     table gives the number of seeds that have it.
     """
-    shown = _shown(row)
+    shown = shown_measures(row)
     theirs = row.experiment.paper_numbers
     names = dict.fromkeys(arm.name for one in (row, *row.elsewhere.values()) for arm in one.experiment.arms)
     names |= {CONTROL: None} if row.control else {}
@@ -363,7 +363,7 @@ def _parts(
         yield Part(depth, str(rule) + (f" ({verdict['why']})" if verdict and rule.reads() else ""), reached)
 
 
-def _shown(row: Row) -> list[str]:
+def shown_measures(row: Row) -> list[str]:
     """Return the measures of the table. Those without any record are left out, unless the paper has them."""
     theirs = [name for numbers in row.experiment.paper_numbers.values() for name in numbers]
     read = measures.read_by(row.experiment.rule)

@@ -166,7 +166,7 @@ def comparison(runs: Mapping[str, Sequence[JsonObject]], name: str, among: Seque
         turn, place = divmod(list(among or runs).index(run), len(CLASS_COLOURS))
         line(
             figure, epochs, [name] if name in titles else ["z", name], escaped(run), CLASS_COLOURS[place],
-            dash=DASHES[turn % len(DASHES)], scale=100 if name == "knn" else 1,
+            dash=DASHES[turn % len(DASHES)], scale=100 if name == "knn" else 1, meta=run,
         )  # fmt: skip
     return figure
 
@@ -183,6 +183,7 @@ def line(
     markers: bool = True,
     scale: float = 1,
     hover: str = "%{y:.4g}",
+    meta: str | None = None,
 ) -> None:
     """Draw the values under `keys` of the rows over epochs, if any is finite.
 
@@ -200,6 +201,7 @@ def line(
         "y": np.array(values, dtype=np.float32),
         "mode": "lines+markers" if finite == 1 or (markers and finite <= MOST_MARKERS) else "lines",
         "name": name,
+        "meta": meta,
         "line": {"color": colour, "dash": dash, "width": width},
         "marker": {"size": 5},
         "hovertemplate": f"{hover}<extra>{name}</extra>",

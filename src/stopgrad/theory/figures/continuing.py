@@ -24,14 +24,6 @@ def continuing(
         strength: initial weight of the features that the pretrained weights have, > 0.
     """
     strength, shared = number("strength", strength, POSITIVE), np.linspace(0.01, 1, points)
-    figure = style.sketch(
-        "Training from pretrained weights: what is kept, and what is learned",
-        "A fixed target keeps features that the views hardly share, but the network learns little that is "
-        "new.<br>With a target that follows, it forgets these features and learns new ones.",
-        panels=("a strong feature of the pretrained weights", "a weak feature"),
-        height=360,
-        gap=0.12,
-    )
     targets = {
         "fixed target": style.BLUE,
         f"target follows, β = {beta:g}": style.GREEN,
@@ -43,6 +35,20 @@ def continuing(
         *strength_after(t_end, starts, shared, beta=rates, alpha_p=alpha_p, eta=eta),
         strength_after(t_end, starts, shared, alpha_p=alpha_p, eta=eta),
     ]
+    kept, learned = (
+        ", ".join(f"{float(strengths[row, column]):.2g}" for strengths in after)
+        for row, column in ((0, points // 5), (1, -1))
+    )
+    figure = style.sketch(
+        "Training from pretrained weights: what is kept, and what is learned",
+        f"For a fixed target, one that follows, and none: a pretrained feature that the views hardly share "
+        f"(λ<sub>d</sub> = {shared[points // 5]:.2g}) goes from {strength:g} to {kept}.<br>A new feature "
+        f"that they share fully goes from {ABSENT:g} to {learned}.",
+        panels=("a feature of the pretrained weights", "a new feature"),
+        height=360,
+        gap=0.12,
+    )
+    top = 1.05 * max(strength, ABSENT, *(float(strengths.max()) for strengths in after))
     for col, start in enumerate((strength, ABSENT), start=1):
         style.line(
             figure, [0.0, 1.0], [start, start], "at the start", style.GREY, col=col, dash="dot", width=1.5
@@ -51,6 +57,6 @@ def continuing(
             style.line(figure, shared, strengths[col - 1].numpy(), name, colour, col=col)
         style.axes(
             figure, "λ<sub>d</sub>, the part that two views share", "strength w at t" if col == 1 else "",
-            col=col, x_range=(0, 1), y_range=(0, 1.05 * max(strength, 1 / alpha_p**0.5)),
+            col=col, x_range=(0, 1), y_range=(0, top),
         )  # fmt: skip
     return figure

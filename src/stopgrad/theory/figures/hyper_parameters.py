@@ -98,7 +98,7 @@ def decay_share(settings: Mapping[str, Any]) -> np.ndarray:
     with np.errstate(divide="ignore", invalid="ignore"):
         share = 4 * settings["eta"] * (1 + settings["sigma2"]) / tau**2
     stuck = "fixed_tau" not in settings and np.asarray(settings["beta"]) == 0
-    return np.where(stuck, np.nan, share)
+    return np.where(stuck, np.nan, np.where(np.isnan(share), 0.0, share))  # 0 / 0 without weight decay
 
 
 def causes(settings: Mapping[str, Any], lost: np.ndarray) -> np.ndarray:
@@ -125,7 +125,7 @@ def _phase_texts(colour: str, fixed: Mapping[str, float]) -> tuple[str, str]:
     readings = {
         "s": (
             "How much of a mode is left",
-            "The colour is s at the end. 0 (dark) is a collapse, and brighter is a stronger feature.",
+            "The colour is s at the end of the time axis. Brighter is a stronger feature.",
         ),
         "min_k": (
             "Where the eigenspaces align at all times",
@@ -135,5 +135,6 @@ def _phase_texts(colour: str, fixed: Mapping[str, float]) -> tuple[str, str]:
         "collapsed": ("What collapses", "Red settings end at s = 0."),
     }
     title, reading = readings[colour]
-    names = [f"{_symbol(name)} = {value:g}" for name, value in fixed.items()]
+    unused = ("beta", "tau0") if "fixed_tau" in fixed else ()
+    names = [f"{_symbol(name)} = {value:g}" for name, value in fixed.items() if name not in unused]
     return title, f"{reading}<br>{', '.join(names)}."

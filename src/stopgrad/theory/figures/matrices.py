@@ -1,10 +1,15 @@
 """Predictor and correlation as matrices, to test the theorem behind the modes (tian2021, Theorem 3)."""
 
+import numpy as np
+
 from stopgrad.errors import UsageError
 from stopgrad.theory.figures import style
 from stopgrad.theory.reduced import Reduced, log_times, nearly_aligned
 
 LARGEST = 16  # matrix size up to which the curves of all eigenvalues can be distinguished
+ERROR = 1e-8  # of a step of the solver, relative to the size of the matrices
+VANISHED = 1e-12  # F has collapsed once all its eigenvalues are below this
+FADED = 100  # times 1 / eta, when weight decay has long settled the outcome. Later, numbers may underflow
 
 
 def matrix_flow(
@@ -27,13 +32,24 @@ def matrix_flow(
     if n > LARGEST:
         raise UsageError(f"n: {n} is outside its domain [2, {LARGEST}]")
     W_p, F = nearly_aligned(n, p_range, angle, seed)
-    t = log_times(t_end, points)
-    path = Reduced(W_p, F, tau, alpha_p, eta, sigma2).trajectory(t, rtol=1e-8)
+    system = Reduced(W_p, F, tau, alpha_p, eta, sigma2)
+    path = system.trajectory(log_times(min(t_end, FADED / eta) if eta else t_end, points), rtol=ERROR)
+    if path.t[-1] < t_end and path.eigenvalues_F[-1].max() >= VANISHED:
+        path = system.trajectory(log_times(t_end, points), rtol=ERROR)
+    t, left = path.t, int((path.eigenvalues_F[-1] >= VANISHED).sum())
+    end = f"{left} of {n} eigenvalues of F are above {VANISHED:g}" if left else "F has collapsed"
+    sizes = np.linalg.norm(path.W_p, axis=(1, 2)) * np.linalg.norm(path.F, axis=(1, 2))
+    exact = path.commutator_norm > 100 * ERROR * sizes
+    with np.errstate(over="ignore"):
+        commutator, bound = (
+            np.where(exact, one, np.nan) for one in (path.commutator_norm, path.theorem3_bound)
+        )
     figure = style.sketch(
-        "The eigenvectors of predictor and correlation align",
-        "Top: each line is an eigenvalue of W<sub>p</sub> or of F = W X W<sup>T</sup>. The alignment is the "
-        "mean cosine of u and W<sub>p</sub> u<br>over the eigenvectors u of F. The norm of the commutator "
-        "stays below the bound of Theorem 3.",
+        "Do the eigenvectors of predictor and correlation align?",
+        f"By t = {t[-1]:g}, the alignment goes from {path.alignment[0]:.3f} to {path.alignment[-1]:.3f}, and "
+        f"{end}.<br>Top: each line is an eigenvalue of W<sub>p</sub> or of F = W X W<sup>T</sup>. The "
+        "alignment is the mean cosine of u and W<sub>p</sub> u<br>over the eigenvectors u of F. Theorem 3 "
+        "bounds the norm of the commutator, which is drawn while it exceeds the solver's error.",
         panels=("eigenvalues of W<sub>p</sub>", "eigenvalues of F", "alignment", "‖[F, W<sub>p</sub>]‖"),
         rows=2,
         height=220,
@@ -45,10 +61,8 @@ def matrix_flow(
     for one in path.eigenvalues_F.T:
         style.line(figure, t[1:], one[1:], "of F", style.GREEN, width=1.5, col=2)
     style.line(figure, t[1:], path.alignment[1:], "alignment", style.PURPLE, row=2)
-    style.line(figure, t[1:], path.commutator_norm[1:], "commutator", style.ORANGE, row=2, col=2)
-    style.line(
-        figure, t[1:], path.theorem3_bound[1:], "Theorem 3's bound", style.INK, dash="dot", row=2, col=2
-    )
+    style.line(figure, t[1:], commutator[1:], "commutator", style.ORANGE, row=2, col=2)
+    style.line(figure, t[1:], bound[1:], "Theorem 3's bound", style.INK, dash="dot", row=2, col=2)
     for panel, title in enumerate(("eigenvalue", "eigenvalue", "mean cosine", "Frobenius norm")):
         row, col = panel // 2 + 1, panel % 2 + 1
         style.axes(figure, style.SYMBOLS["t"] if row == 2 else "", title, row=row, col=col)

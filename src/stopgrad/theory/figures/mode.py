@@ -64,7 +64,8 @@ def mode_plane(
         p, s = plane.mesh(COARSE)
         style.regions(figure, p[0], s[:, 0], collapses(replace(mode, p0=p, s0=s)).numpy())
     draw_parabola(figure, plane, POINTS)
-    draw_fixed(figure, plane)
+    if mode.held or beta > 0:  # a target that never moves does not reach tau = 1
+        draw_fixed(figure, plane)
     style.line(figure, course.p, course.s, "solution", style.BLUE, width=3)
     marker = {
         "size": 12,

@@ -12,20 +12,25 @@ ARROWS, TIMES = 15, 201
 SYMBOLS = "λ<sub>1</sub>, eigenvalue of W W<sup>T</sup>", "λ<sub>2</sub>, eigenvalue of W W<sup>T</sup>"
 NOISE = (0.0, 0.01)  # of the query and the key, as in the published figures
 
-READINGS: dict[Loss, dict[Variant, str]] = {
+CONSERVED = "The cosine loss conserves the sum of the eigenvalues"
+LAWS: dict[Loss, dict[Variant, str]] = {
     "euclidean": {
-        "plain": "Both eigenvalues go to 1. A small one takes longer, because its rate is proportional to λ.",
-        "isoloss": "Both eigenvalues go to 1, and small ones grow as fast as others.",
-        "no-stop-gradient": "Without stop-gradient eigenvalues only fall.",
-        "no-predictor": "Without a predictor nothing is learned.",
+        "plain": "Eigenvalues above 0 approach {rest:.3g}, where the predictor's eigenvalue is 1.",
+        "isoloss": "Eigenvalues above 0 approach {rest:.3g}, where the predictor's eigenvalue is 1.",
+        "no-stop-gradient": "Without stop-gradient, eigenvalues can only fall.",
+        "no-predictor": "Without a predictor, the eigenvalues do not change.",
     },
     "cosine": {
-        "plain": "Both eigenvalues end at their initial mean, because their sum is conserved.",
-        "isoloss": "The eigenvalues become equal, and the mean of λ^(1 + exponent) is conserved.",
-        "no-stop-gradient": "Without stop-gradient, the eigenvalues move apart.",
-        "no-predictor": "Without a predictor nothing is learned.",
+        "plain": f"{CONSERVED}.",
+        "isoloss": "IsoLoss conserves the sum of λ^(1 + exponent) / (1 + exponent) + ε λ.",
+        "no-stop-gradient": (
+            f"{CONSERVED}, also without stop-gradient.<br>So they cannot all diverge, as appendix C.2 of the "
+            "paper has it. The claim halvagal2023-nosg in the ledger explains the difference."
+        ),
+        "no-predictor": f"{CONSERVED}. Without a predictor, only the noise moves them.",
     },
 }
+"""What holds for every start, exponent and eps below 1. The rest of a caption is read from the solution."""
 
 
 def two_eigenvalues(
@@ -50,9 +55,13 @@ def two_eigenvalues(
     network = Siamese(loss, variant, power(exponent, eps), *NOISE)
     start = np.array([number("first", first, NONNEGATIVE), number("second", second, NONNEGATIVE)])
     most = number("most", most, POSITIVE)
+    t, s = _solve(network, start, number("t_end", t_end, POSITIVE))
+    rest = (1 - eps) ** (1 / exponent) if eps < 1 else 0.0
     figure = style.sketch(
         "Two eigenvalues of the representation",
-        f"{READINGS[loss][variant]}<br>A clean view predicts one with noise of variance {NOISE[1]:g}.",
+        f"By t = {t[-1]:g}, λ₁ goes from {s[0, 0]:.3g} to {s[0, -1]:.3g}, and λ₂ from {s[1, 0]:.3g} to "
+        f"{s[1, -1]:.3g}.<br>{LAWS[loss][variant].format(rest=rest)}<br>"
+        f"A clean view predicts one with noise of variance {NOISE[1]:g}.",
         panels=("in their plane", "over time"),
         height=380,
         gap=0.12,
@@ -61,14 +70,13 @@ def two_eigenvalues(
     style.directions(figure, *grid, *np.apply_along_axis(network.spectrum_rates, 0, grid))
     style.line(figure, [0, most], [0, most], "equal", style.GREY, dash="dot", width=1.5)
     if loss == "euclidean" and variant in ("plain", "isoloss"):
-        rest = (1 - eps) ** (1 / exponent) if eps < 1 else 0.0
         style.point(figure, rest, rest, True)
-    t, s = _solve(network, start, number("t_end", t_end, POSITIVE))
     style.line(figure, s[0], s[1], "solution", style.BLUE, width=3)
     for values, name, colour in zip(s, ("λ₁", "λ₂"), style.SERIES, strict=False):
         style.line(figure, t, values, name, colour, col=2)
-    style.axes(figure, *SYMBOLS, x_range=(0, most), y_range=(0, most))
-    style.axes(figure, style.SYMBOLS["t"], "λ", col=2, y_range=(0, 1.05 * max(most, s.max())))
+    top = max(most, s.max())
+    style.axes(figure, *SYMBOLS, x_range=(0, top), y_range=(0, top))
+    style.axes(figure, style.SYMBOLS["t"], "λ", col=2, y_range=(0, 1.05 * top))
     return figure
 
 

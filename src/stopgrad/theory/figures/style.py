@@ -83,6 +83,7 @@ def sketch(
     drawing = Sketch(panels, rows, gap, row_gap if rows > 1 else 0.0, share_y)
     drawing.update_annotations(font={"size": 13, "color": INK})
     top = TOP if any(panels) else TOP - HEADING
+    top += 17 * max(subtitle.count("<br>") - 1, 0)  # TOP has room for two lines
     bottom = BOTTOM if legend else NO_LEGEND
     total = top + bottom + rows * height
     drawing.update_layout(

@@ -99,10 +99,10 @@ def panels(
     - Left: w and w_p with the target fixed at w_a = 1. All starts leave the origin, except those on w_p
       = -sqrt(alpha_p) w.
     - Middle: w and w_a on the invariant w_p = sqrt(alpha_p) w. The origin repels w > 0 and attracts w < 0.
-    - Right: w and w_a without a predictor, w_p = 1. Every start collapses.
+    - Right: w and w_a without a predictor, w_p = 1. Every start collapses, unless l_d = l_s.
 
     Args:
-        l_d, l_s: eigenvalues of Sigma_d and Sigma_s, 0 < l_d < l_s.
+        l_d, l_s: eigenvalues of Sigma_d and Sigma_s, 0 < l_d <= l_s.
         alpha_p, beta: see :class:`stopgrad.theory.triplet.WeightTriplet`; beta > 0.
         points: grid points along an axis.
     """
@@ -110,7 +110,8 @@ def panels(
     l_d, beta = number("l_d", l_d, POSITIVE), number("beta", beta, POSITIVE)
     numbers = {"l_d": l_d, "l_s": l_s, "alpha_p": alpha_p, "beta": beta}
     ratio, root = l_d / l_s, alpha_p**0.5
-    wide, narrow = np.linspace(-2, 2, points), np.linspace(-1, 1, points)
+    reach = max(1.0, 1.25 * ratio / root)  # shows the stable point of the middle panel
+    wide, narrow = np.linspace(-2, 2, points), np.linspace(-reach, reach, points)
     branch = np.geomspace(ratio / 2, 2, 100)
     hyperbola = np.stack([branch, ratio / branch])
 
@@ -124,7 +125,7 @@ def panels(
 
     w, w_a = np.meshgrid(narrow, narrow)
     change = slopes(root * w, w, w_a, **numbers)
-    fine = np.linspace(-1, 1, 200)
+    fine = np.linspace(-reach, reach, 200)
     rest = ratio / root
     middle = Panel(
         f"{W_P} = √α<sub>p</sub> w", (W, W_A), w, w_a, *change[1:],
@@ -136,7 +137,7 @@ def panels(
     right = Panel(
         f"no predictor, {W_P} = 1", (W, W_A), w, w_a, *change[1:],
         {STILL_A: np.stack([fine, fine]), STILL: np.stack([fine, fine / ratio])},
-        ((0.0, 0.0, True),),
+        ((0.0, 0.0, True),) if ratio < 1 else (),
     )  # fmt: skip
     return left, middle, right
 
@@ -146,12 +147,17 @@ def figure(
 ) -> style.Sketch:
     """Plot the flow of the weights w, w_p and w_a in three planes, see `panels`."""
     drawn = panels(l_d, l_s, alpha_p, beta, points)
+    alone = (
+        "all starts collapse"
+        if l_d < l_s
+        else "each point with w = w<sub>a</sub> is fixed, as λ<sub>d</sub> = λ<sub>s</sub>"
+    )
     figure = style.sketch(
         "With a predictor, there is a solution that does not collapse",
-        "Left: the online weight w and the predictor w<sub>p</sub> leave 0 and end on the hyperbola. Middle: "
-        "the target follows. Starts with w > 0 reach a stable point,<br>and those with w < 0 go to 0. Right: "
-        f"without a predictor, all starts collapse. λ<sub>d</sub> = {l_d:g}, λ<sub>s</sub> = {l_s:g}, "
-        f"α<sub>p</sub> = {alpha_p:g}, β = {beta:g}.",
+        "Left: the online weight w and the predictor w<sub>p</sub> end on the hyperbola, unless they start "
+        "on w<sub>p</sub> = −√α<sub>p</sub> w.<br>Middle: the target follows. Starts with w > 0 reach a "
+        f"stable point, and those with w < 0 go to 0.<br>Right: without a predictor, {alone}. "
+        f"λ<sub>d</sub> = {l_d:g}, λ<sub>s</sub> = {l_s:g}, α<sub>p</sub> = {alpha_p:g}, β = {beta:g}.",
         panels=[panel.title for panel in drawn],
         height=330,
         gap=0.09,

@@ -71,9 +71,11 @@ def encoder_row(
 
     ``beta`` is at most (1 - m) / lr. ``changes`` are further settings of the run, such as other images.
 
-    Numbers: `agreement` on collapse. Series, one value for each of ``etas``, which are > 0: ``eta``;
-    ``predicted`` and ``observed``, 1 for a collapse and None if the run diverged; ``rank``, the effective
-    rank of z.
+    Numbers: ``right``, the share of the weight decays at which the theory predicts correctly whether the
+    network collapses, and the counts of `agreement`.
+
+    Series, one value for each of ``etas``, which are > 0: ``eta``; ``predicted`` and ``observed``, 1 for a
+    collapse and None if the run diverged; ``rank``, the effective rank of z.
     """
     from stopgrad.lab.ledger.stages import Stages
 

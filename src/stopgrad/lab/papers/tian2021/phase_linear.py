@@ -38,8 +38,11 @@ def linear_row(
     (see `ALIVE`). In theory (:func:`stopgrad.theory.basins.collapses`) it collapses if every mode is in the
     basin of 0.
 
-    ``t_end`` is learning rate times steps. Numbers: `agreement` on collapse. Series, one value for each of
-    ``etas``, which are > 0: ``eta``, and the ``observed`` and the ``predicted`` number of living modes.
+    ``t_end`` is learning rate times steps. Numbers: ``right``, the share of the weight decays at which the
+    theory predicts correctly whether the network collapses, and the counts of `agreement`.
+
+    Series, one value for each of ``etas``, which are > 0: ``eta``, and the ``observed`` and the
+    ``predicted`` number of living modes.
     """
     W, x1, x2 = linear_start(seed)
     W_p = P0 * torch.eye(len(W), dtype=torch.float64)

@@ -1,0 +1,163 @@
+"""The explorer of an installed package, which has no store, while runs start and requests fail."""
+
+import json
+import shutil
+
+import pytest
+from playwright.sync_api import expect
+
+from stopgrad.lab.papers import EXPERIMENTS
+
+from ..explorer.conftest import write_run
+from .conftest import served
+
+PLOT = ".plot .main-svg"
+LINES = "() => Object.fromEntries(document.querySelector('.plot').data.map((one) => [one.name, one.line]))"
+expect.set_options(timeout=60_000)
+
+
+@pytest.fixture(scope="module")
+def folder(tmp_path_factory):
+    return tmp_path_factory.mktemp("installed") / "runs"
+
+
+@pytest.fixture(scope="module")
+def address(folder):
+    folder.mkdir()
+    with served(folder, folder / "no store") as found:
+        yield found
+
+
+@pytest.fixture
+def page(browser, address, folder):
+    """A page on which no script may fail. The runs of the test are deleted after it."""
+    context, wrong = browser.new_context(viewport={"width": 1280, "height": 700}, base_url=address), []
+    context.set_default_timeout(60_000)
+    page = context.new_page()
+    page.on("pageerror", lambda error: wrong.append(str(error)))
+    yield page
+    context.close()
+    for run in folder.iterdir():
+        shutil.rmtree(run)
+    assert not wrong
+
+
+def add_epoch(run, epoch, **measures):
+    with (run / "metrics.jsonl").open("a") as file:
+        file.write(json.dumps({"kind": "epoch", "step": 4 * epoch, "epoch": epoch, **measures}) + "\n")
+
+
+def set_slider(page, label, value):
+    page.get_by_label(f"{label}, as a number").fill(str(value))
+    page.get_by_label(f"{label}, as a number").press("Enter")
+
+
+def test_a_run_that_starts_later_appears_and_its_curve_is_one_line(page, folder):
+    page.goto("/runs?measure=effective_rank&run=demo-collapse")
+    page.get_by_text("There is no run yet").wait_for()
+    run = write_run(folder / "demo" / "collapse", epochs=1)
+    for epoch in range(2, 10):
+        add_epoch(run, epoch, **({"z": {"effective_rank": 10.0 - epoch}} if epoch % 4 == 1 else {}))
+    page.get_by_role("link", name="demo-collapse").wait_for()
+    page.wait_for_function("() => document.querySelector('.plot')?.data?.[0].y.length === 3")
+    expect(page.locator(".plot .scatterlayer .js-line")).to_have_count(1)
+    assert page.locator(".plot .scatterlayer .js-line").get_attribute("d").count("L") == 2
+
+
+def test_all_ticked_runs_are_drawn_in_colours_that_stay(page, folder):
+    names = [write_run(folder / f"run-{i:02}").name for i in range(29)]
+    page.goto("/runs?measure=knn&" + "&".join(f"run={name}" for name in names))
+    for _ in range(2):
+        page.wait_for_function("() => document.querySelector('.plot')?.data?.length === 29")
+        lines = page.evaluate(LINES)
+        page.reload()
+    page.get_by_label("compare run-00").uncheck()
+    page.wait_for_function("() => document.querySelector('.plot')?.data?.length === 28")
+    assert page.evaluate(LINES) == {name: lines[name] for name in names[1:]}
+    page.get_by_label("measure").select_option("quality")
+    page.get_by_text("This measure has no curve for: run-01, run-02").wait_for()
+
+
+def test_without_a_tick_there_is_no_plot_also_after_a_reload(page, folder):
+    write_run(folder / "only")
+    page.goto("/runs?measure=knn&run=only")
+    page.wait_for_selector(PLOT)
+    page.get_by_label("compare only").uncheck()
+    for _ in range(2):
+        page.get_by_text("Tick the runs to compare.").wait_for()
+        expect(page.locator(".plot")).to_be_hidden()
+        page.reload()
+    page.get_by_label("compare only").check()
+    expect(page.locator(PLOT).first).to_be_visible()
+
+
+def test_a_live_report_goes_on_after_a_failed_request(page, folder):
+    run = write_run(folder / "live")
+    page.goto("/runs/live")
+    page.get_by_text("the page follows the run").wait_for()
+    page.route("**/api/runs/live", lambda route: route.abort())
+    add_epoch(run, 4, loss=-0.875)
+    page.get_by_text("trying again").wait_for()
+    page.unroute("**/api/runs/live")
+    page.wait_for_function("() => document.querySelector('#charts .plot')?.calcdata?.[1].at(-1).y === -0.875")
+    page.get_by_text("the page follows the run").wait_for()
+
+
+def test_an_error_of_the_theory_hides_the_old_picture_and_clears(page):
+    page.goto("/dynamics/triplet")
+    page.wait_for_selector(PLOT)
+    page.route("**/api/views/triplet?*", lambda route: route.fulfill(status=422, json={"detail": "too long"}))
+    set_slider(page, "λ_d, what two views share", 0.7)
+    page.get_by_text("too long").wait_for()
+    expect(page.locator(".plot")).to_be_hidden()
+    page.unroute("**/api/views/triplet?*")
+    set_slider(page, "λ_d, what two views share", 0)  # below its lower end
+    expect(page.locator("figcaption")).to_contain_text("all starts collapse. λ_d = 0.01")
+    expect(page.locator(".wrong")).to_have_count(0)
+    set_slider(page, "λ_d, what two views share", 1)
+    expect(page.locator("figcaption")).to_contain_text("each point with w = w_a is fixed")
+    expect(page.locator(PLOT).first).to_be_visible()
+
+
+@pytest.mark.parametrize(("path", "words"), [
+    ("matrices?eta=2", "F has collapsed"),
+    ("eigenvalues?eps=0.5", "λ₁ goes from 0.1 to 0.5, and λ₂ from 0.6 to 0.5"),
+    ("eigenvalues?loss=cosine&variant=no-stop-gradient", "halvagal2023-nosg"),
+    ("eigenvalues?loss=cosine&variant=no-predictor&t_end=1000", "λ₁ goes from 0.1 to 0.35"),
+])  # fmt: skip
+def test_a_caption_says_what_the_picture_shows(path, words, page):
+    page.goto(f"/dynamics/{path}")
+    expect(page.locator("figcaption")).to_contain_text(words)
+
+
+def test_a_slider_without_effect_is_disabled(page):
+    page.goto("/dynamics/mode")
+    for name in ("beta", "tau0"):
+        expect(page.locator(f"#control-{name}")).to_be_disabled()
+    page.get_by_label("it follows the network").check()
+    for name in ("beta", "tau0"):
+        expect(page.locator(f"#control-{name}")).to_be_enabled()
+
+
+def test_the_phase_diagram_has_its_trained_networks_and_no_sliders_for_its_axes(page):
+    page.goto("/dynamics/phase?t_end=5")
+    page.get_by_role("link", name="tian2021-phase-encoder-beta").wait_for()
+    expect(page.locator(".plot:has(.main-svg)")).to_have_count(3)
+    expect(page.locator("#control-eta")).to_be_disabled()
+    expect(page.locator("#control-alpha_p")).to_be_enabled()
+
+
+@pytest.mark.parametrize("way", ["back", "link"])
+def test_the_ledger_comes_with_the_package_and_keeps_the_place_in_its_list(way, page):
+    page.goto("/ledger")
+    expect(page.locator("tbody tr")).to_have_count(len(EXPERIMENTS))
+    link = page.get_by_role("link", name="raft2021-thm4.1")
+    link.scroll_into_view_if_needed()
+    place = page.evaluate("() => scrollY")
+    assert place > 500
+    link.click()
+    page.wait_for_selector(PLOT)
+    expect(page.locator(".markup section > p").first).to_contain_text("Claim.")
+    page.go_back() if way == "back" else page.get_by_role("link", name="All claims").click()
+    page.wait_for_function("(place) => Math.abs(scrollY - place) < 2", arg=place)
+    expect(link).to_be_in_viewport()

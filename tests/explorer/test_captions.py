@@ -1,0 +1,177 @@
+"""Each caption of the theory agrees with the solution in its picture, on a grid over the sliders' ranges."""
+
+import re
+from itertools import product
+
+import numpy as np
+import pytest
+from scipy.integrate import solve_ivp
+
+from stopgrad.explorer.pictures import drawn
+from stopgrad.explorer.views import OFF, VIEWS, Slider
+from stopgrad.lab.figures import make_sketch
+from stopgrad.lab.papers.tian2021 import fig10
+from stopgrad.theory.modes import Modes
+from stopgrad.theory.triplet import slopes
+
+NUMBER = r"(-?\d+(?:\.\d+)?(?:e[-+]\d+)?)"
+ci = pytest.mark.ci
+
+
+@pytest.fixture(autouse=True)
+def _few_arrows(monkeypatch):
+    monkeypatch.setattr("stopgrad.theory.figures.pair.ARROWS", 2)
+    monkeypatch.setattr("stopgrad.theory.figures.mode.COARSE", 3)
+    monkeypatch.setattr("stopgrad.theory.basins.RTOL", 1e-6)
+
+
+def ends(view, name):
+    (slider,) = (control for control in VIEWS[view].controls if control.name == name)
+    return slider.low, slider.high
+
+
+def caption(sketch):
+    return sketch.layout["title"]["subtitle"]["text"].replace("<br>", " ")
+
+
+def numbers(sketch, pattern):
+    """The numbers that stand in the caption where the pattern has #."""
+    return [float(one) for one in re.search(pattern.replace("#", NUMBER), caption(sketch)).groups()]
+
+
+def lines(sketch, name):
+    return [np.asarray(trace["y"], float) for trace in sketch.data if trace.get("name") == name]
+
+
+@pytest.mark.parametrize("loss", ["euclidean", pytest.param("cosine", marks=ci)])
+@pytest.mark.parametrize("variant", ["plain", "isoloss", "no-stop-gradient", "no-predictor"])
+def test_two_eigenvalues(loss, variant):
+    starts = [(0.1, 0.6), (0, 1.5), (1.5, 1.4), (0, 0)]
+    grid = product(starts, *(ends("eigenvalues", name) for name in ("exponent", "eps", "t_end")))
+    for (first, second), exponent, eps, t_end in grid:
+        values = {"first": first, "second": second, "exponent": exponent, "eps": eps, "t_end": t_end}
+        sketch = make_sketch("two-eigenvalues", loss=loss, variant=variant, **values)
+        s, said = np.array([*lines(sketch, "λ₁"), *lines(sketch, "λ₂")]), caption(sketch)
+        stated = numbers(sketch, "By t = #, λ₁ goes from # to #, and λ₂ from # to #")
+        assert stated == pytest.approx([t_end, *s[:, [0, -1]].ravel()], rel=0.006), values
+        if "approach" in said:
+            (rest,) = numbers(sketch, "approach #")
+            assert t_end < 1000 or np.allclose(s[s[:, 0] > 0, -1], rest, rtol=0.006), values
+        elif "can only fall" in said:
+            assert (np.diff(s) < 1e-8).all(), values
+        elif "do not change" in said:
+            assert np.ptp(s, axis=1).max() == 0
+        else:
+            weighted = s ** (1 + exponent) / (1 + exponent) + eps * s
+            total = (s if "conserves the sum of the eigenvalues" in said else weighted).sum(axis=0)
+            assert np.ptp(total) < 1e-4, values
+        assert ("halvagal2023-nosg" in said) == ((loss, variant) == ("cosine", "no-stop-gradient"))
+
+
+@pytest.mark.parametrize(("l_d", "l_s"), [(0.01, 4), (0.5, 1), (1, 1), (1, 4)])
+def test_three_weights(l_d, l_s):
+    for alpha_p, beta in product(ends("triplet", "alpha_p"), ends("triplet", "beta")):
+        values = {"l_d": l_d, "l_s": l_s, "alpha_p": alpha_p, "beta": beta}
+        said, root = caption(make_sketch("tian2021-fig10", **values)), alpha_p**0.5
+
+        def end(rates, *start):
+            return solve_ivp(lambda _, y: rates(*y), (0, 1e9), start, "LSODA", rtol=1e-8, atol=1e-14).y[:, -1]
+
+        w_p, w = end(lambda w_p, w, v=values: slopes(w_p, w, 1.0, **v)[:2], -0.7, 1.1)
+        assert w_p * w == pytest.approx(l_d / l_s, rel=1e-3)
+        _, middle, right = fig10.panels(**values)
+        rest = middle.points[1][0]
+        assert rest < middle.x.max()
+        for w0, goal in ((0.5, rest), (-0.5, 0)):
+            w, _ = end(lambda w, w_a, v=values, r=root: slopes(r * w, w, w_a, **v)[1:], w0, w0 / 2)
+            assert w == pytest.approx(goal, abs=1e-4, rel=1e-3), values
+        w, _ = end(lambda w, w_a, v=values: slopes(1.0, w, w_a, **v)[1:], 0.5, 0.4)
+        assert ("all starts collapse" in said) == (abs(w) < 1e-6) == bool(right.points)
+
+
+@ci
+def test_matrices():
+    for eta, tau, sigma2, angle in product((0, 0.04, 0.3, 2), (0, 1.5), (0, 10), (0.01, 2)):
+        values = {"eta": eta, "tau": tau, "sigma2": sigma2, "angle": angle, "n": 3, "t_end": 200}
+        sketch = make_sketch("matrix-flow", **values)
+        (alignment,), (norm,) = lines(sketch, "alignment"), lines(sketch, "commutator")
+        assert numbers(sketch, "goes from # to #") == pytest.approx(alignment[[0, -1]], abs=0.05), values
+        assert numbers(sketch, " to #, and") == pytest.approx([alignment[-1]], abs=0.001)
+        assert not (norm > 1.01 * lines(sketch, "Theorem 3's bound")[0]).any(), values
+        left = sum(line[-1] >= 1e-12 for line in lines(sketch, "of F"))
+        assert (f"{left} of 3 eigenvalues" if left else "F has collapsed") in caption(sketch)
+        assert eta < 2 or not left
+
+
+@pytest.mark.parametrize("tau", [-1, 0, 1.5, pytest.param(None, marks=ci)])
+def test_one_mode(tau):
+    """The end that is stated is that of a much longer solution."""
+    grid = list(product((0.04, 0.12, 2), (0, 0.5), ((0.3, 0.2), (-1, 0.1))))
+    for eta, sigma2, (p0, s0) in grid:
+        values = {"eta": eta, "sigma2": sigma2, "p0": p0, "s0": s0, "fixed_tau": tau, "beta": 0.4}
+        sketch, end = make_sketch("mode-plane", **values), Modes(**values).final(1000.0)
+        if "This start collapses" in caption(sketch):
+            assert end.s < 1e-6, values
+        else:
+            assert "unavoidable" not in caption(sketch)
+            assert numbers(sketch, "p goes to #, s to #") == pytest.approx(
+                [float(end.p), float(end.s)], rel=2e-3
+            ), values
+
+
+def test_a_target_that_never_moves_has_no_fixed_points_of_another():
+    names = [
+        {
+            trace.get("name")
+            for trace in make_sketch("mode-plane", fixed_tau=None, beta=beta, basin=False).data
+        }
+        for beta in (0.0, 0.4)
+    ]
+    assert names[0] < names[1]
+
+
+@ci
+def test_pretrained_weights():
+    for strength, eta, beta, t_end in product(ends("continuing", "strength"), (0, 2), (0, 10), (1, 100)):
+        sketch = make_sketch("continuing", strength=strength, eta=eta, beta=beta, t_end=t_end, points=6)
+        names = ("fixed target", f"target follows, β = {beta:g}", "no separate target")
+        old, new = np.array([lines(sketch, name) for name in names]).transpose(1, 0, 2)
+        stated = numbers(sketch, r"from # to #, #, #\. A new .* to #, #, #\.")
+        assert stated == pytest.approx([strength, *old[:, 1], *new[:, -1]], rel=0.05, abs=1e-30)
+        assert sketch.layout["yaxis"]["range"][1] >= max(old.max(), new.max())
+
+
+@pytest.mark.parametrize("tau", [0, 0.5, 1.5, pytest.param(None, marks=ci)])
+def test_the_texts_of_a_phase_diagram(tau):
+    axes = {"x": "eta=0:0.4:3", "y": "p0=-1:1.5:3"}
+    sketch = make_sketch("phase-diagram", **axes, fixed_tau=tau, t_end=1000, sigma2=0.5)
+    (shade,) = (trace for trace in sketch.data if trace["type"] == "heatmap")
+    texts, s, eta = np.array(shade["text"]), np.asarray(shade["z"]), np.asarray(shade["x"])
+    assert ((texts == "keeps a feature") == (s > 0.005)).all()
+    assert (np.strings.find(texts, "whatever the start") > 0).all(axis=0).tolist() == [
+        *(6 * eta > (1 if tau is None else tau**2))
+    ]
+    assert not any("never moves" in text for text in texts.flat)
+    assert ("β =" in caption(sketch)) == (tau is None)
+
+
+def values_of(view, **changes):
+    coarse = {"x": "eta=0:0.4:2", "y": "p0=-1:1.5:2", "t_end": 5} if view.apart else {}
+    return view.query().model_dump() | coarse | ({view.slow: False} if view.slow else {}) | changes
+
+
+@ci
+@pytest.mark.parametrize(("name", "changes"), [
+    *((name, {}) for name in VIEWS),
+    ("mode", {"fixed_tau": OFF}), ("phase", {"fixed_tau": 1.0}), ("eigenvalues", {"variant": "no-predictor"}),
+])  # fmt: skip
+def test_both_ends_of_a_slider_are_drawn_and_differ_unless_it_is_idle(name, changes):
+    view = VIEWS[name]
+    for control in view.controls:
+        if isinstance(control, Slider) and control.name not in changes:
+            low, high = (
+                drawn(view, values_of(view, **changes, **{control.name: end}))
+                for end in (control.low, control.high)
+            )
+            same = [one["data"] for one in low["pictures"]] == [one["data"] for one in high["pictures"]]
+            assert same == (control.name in low["idle"]), control.name
