@@ -89,7 +89,7 @@ def test_a_report_is_that_of_the_page_with_places_for_what_comes_late(folder, tm
     assert "image 7" in client.get("/api/runs/one/map").json()
 
 
-def test_a_live_run_has_its_predictors_eigenvalues_with_theory_ahead_of_them(folder, tmp_path):
+def test_a_live_run_has_its_predictors_eigenvalues_as_measured(folder, tmp_path):
     settings = resolve(
         {"method": "byol-lp", "epochs": 20, "target": {"kind": "same", "stop_gradient": False}}
     )
@@ -104,11 +104,9 @@ def test_a_live_run_has_its_predictors_eigenvalues_with_theory_ahead_of_them(fol
         append(folder, epoch, modes=pairs)
     charts = client.get("/api/runs/one/eigenvalues").json()
     data = [json.loads(text.split("</script>")[0])["data"] for text in charts.split('application/json">')[1:]]
-    (drawn,) = (traces for traces in data if any(trace.get("name") == "2 predicted" for trace in traces)
-                if traces[0]["hovertemplate"].count("p<sub>1"))  # fmt: skip
-    of = {trace["name"]: read(trace["x"]) for trace in drawn}
-    assert of["1"] == [4, 5]
-    assert (of["1 predicted"][0], of["1 predicted"][-1]) == (4, 20)
+    for traces in data:
+        assert {trace["name"]: read(trace["x"]) for trace in traces} == {"1": [4, 5], "2": [4, 5]}
+    assert len(data) == 2
 
 
 def read(values):

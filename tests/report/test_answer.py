@@ -148,10 +148,10 @@ def test_every_command_is_one_of_ours_with_the_runs_own_paths(node, method, tmp_
 
 @pytest.mark.parametrize(("probe", "tested", "knn_gain", "headline", "named"), [
     (0.547, 53, -0.01, "are worse", True),
-    (0.547, 10, -0.01, "no better", False),
-    (0.72, 53, -0.01, "no better", False),
+    (0.547, 10, -0.01, "not clearly", False),
+    (0.72, 53, -0.01, "not clearly", False),
     (0.72, 5000, -0.01, "are worse", True),
-    (0.99, 53, -0.01, "no better", False),
+    (0.99, 53, -0.01, "not clearly", False),
     (None, 53, -0.1, "are worse", False),
     (0.547, 53, 0.1, "has learned", True),
 ])  # fmt: skip

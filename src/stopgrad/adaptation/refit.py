@@ -19,6 +19,7 @@ from torch import Tensor
 
 from stopgrad._utils.files import to_json, whole_folder, write_text
 from stopgrad._utils.progress import note, phase
+from stopgrad._utils.shell import quote
 from stopgrad.adaptation.guesses import in_words
 from stopgrad.adaptation.labels import NONE, LabelMap, Stretch, fit_labels, save_label_map
 from stopgrad.adaptation.late_labels import LateLabels
@@ -74,7 +75,8 @@ def check(folder: RunFolder, out: Path) -> None:
             f"{folder.path}: refit needs a run of stopgrad adapt; give this one to its --weights"
         )
     if not old.summary:
-        raise UsageError(f"{folder.path}: the run has not ended; continue it with stopgrad adapt --resume")
+        resume = f"stopgrad adapt --resume --out {quote(str(folder.path))}"
+        raise UsageError(f"{folder.path}: the run has not ended; continue it with {resume}")
     if os.path.lexists(out) and (not out.is_dir() or any(out.iterdir())):
         raise UsageError(f"--out {out}: exists already; choose a new folder")
 

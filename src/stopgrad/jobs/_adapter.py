@@ -22,6 +22,7 @@ from stopgrad._utils.files import to_json, whole_folder, write_text
 from stopgrad._utils.order import warn_of_order
 from stopgrad._utils.paths import local_output, names_checked
 from stopgrad._utils.progress import display
+from stopgrad._utils.shell import quote
 from stopgrad.adaptation.request import Names
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.config.flags import Device
@@ -190,7 +191,8 @@ class Adapter(TransformerMixin, BaseEstimator):
         if not run.adapted:
             raise UsageError(f"{path}: a run of pretrain; use sg.embed or sg.load_encoder")
         if not run.summary:
-            raise UsageError(f"{path}: the run has not ended; continue it with stopgrad adapt --resume")
+            resume = f"stopgrad adapt --resume --out {quote(str(path))}"
+            raise UsageError(f"{path}: the run has not ended; continue it with {resume}")
         adapter = cls(device=device, quiet=quiet)
         adapter._take(folder, path)
         settings = adapter._loaded().settings.model_dump(mode="json", exclude_defaults=True)

@@ -90,11 +90,19 @@ def _demo(images: Path | None, out: Path | None) -> None:
     if not counts.labelled:
         print("Accuracy needs a subfolder for each class. Compare the reports by eye instead.")
     print("", *(f"report  {out / arm / 'report.html'}" for arm in REPORTED), sep="\n")
-    print("", "See the collapse in the curves of all runs, and the theory behind it:", sep="\n")
-    print(f"    {_program()} explore {quote(str(out))}")
-    start = "FOLDER" if images is None else quote(str(out / ADAPT))
-    print("", "Next, label a few of your images and classify them all:", sep="\n")
-    print(f"    {_program()} label {start}")
+    print(*next_steps(out, None if images is None else out / ADAPT, _program()), sep="\n")
+
+
+def next_steps(out: Path, adapted: Path | None, program: str) -> list[str]:
+    """Return the last lines. ``adapted`` is the run for the user's own images, if the demo has made one."""
+    return [
+        "",
+        "See the collapse in the curves of all runs, and the theory behind it:",
+        f"    {program} explore {quote(str(out))}",
+        "",
+        "Next, label a few of your images and classify them all:",
+        f"    {program} label {'FOLDER' if adapted is None else quote(str(adapted))}",
+    ]
 
 
 def _program() -> str:

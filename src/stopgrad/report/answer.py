@@ -117,7 +117,7 @@ def answer(run: Run) -> Answer:
     if kept:
         return Answer("open", NO_FAULT, "Training did not clearly improve the encoder.", learned)
     if better is False:
-        return Answer("open", NO_FAULT, "The encoder is no better than before training.", learned)
+        return Answer("open", NO_FAULT, "The encoder is not clearly better than before training.", learned)
     if any(change.rose and change.measure != "quality" for change in run.changes_with(run.summary)):
         return Answer("good", NO_FAULT, "The encoder has learned from your images.", learned)
     if finite(run.summary.get("quality")):
@@ -286,7 +286,7 @@ def _after_finetuning(run: Run, folder: str) -> Iterator[Step]:
         small = quote_path(folder, run.folder.small_run.name)
         yield Step(
             "The small network is a run of its own. It is faster, but has not passed the test.",
-            f"stopgrad classify {small}",
+            f"stopgrad classify {small} --out small-classes.csv",
         )
     else:
         yield Step("Get one file that classifies images in other programs.", f"{classify} --onnx model.onnx")

@@ -125,7 +125,7 @@ def test_html_says_what_markdown_says(store, fill):
             assert all(f">{escape(cell)}</td>" in page for cell in line)
     assert '<span class="badge good">holds</span>' in page
     assert '<span class="badge open">holds under a condition</span>' in page
-    assert page.count('class="plot"') == 1  # the exact one has no picture of its own
+    assert page.count('class="plot"') == 2  # also of the one that has no picture of its own
 
 
 def test_a_rule_is_read_so_far_on_the_seeds_that_all_arms_have(store, fill):

@@ -38,19 +38,31 @@ def draw(row: Row, names: Sequence[str] = ()) -> style.Sketch:
     """
     read = [name for name in measures.read_by(row.experiment.rule) if not measures.is_event(name)]
     recorded = {name for record in row.finished for name in record.result.numbers}
+    if not row.arms:  # it cannot run at this scale
+        recorded = {name for numbers in row.experiment.paper_numbers.values() for name in numbers}
     usual = list(dict.fromkeys(name for name in ("linear_probe", "z.std", *read) if name in recorded))
     shown = [name for name in names if name in recorded] if names else usual[:MOST_PANELS]
     figure = style.sketch(
         escape(row.experiment.title),
-        SEE if row.experiment.kind == "training" else COMPUTED,
+        _reading(row),
         panels=[escape(measures.label(name)) if len(shown) > 1 else "" for name in shown] or [""],
-        height=PITCH * max(2, len(row.arms)),
+        height=PITCH * max(2, len(_arms(row))),
         gap=0.05,
         share_y=True,
     )
     for col, name in enumerate(shown, start=1):
         _panel(figure, row, name, col)
     return figure
+
+
+def _arms(row: Row) -> list[str]:
+    return row.arms or list(row.experiment.paper_numbers)
+
+
+def _reading(row: Row) -> str:
+    if not row.arms:
+        return "We have no trials of this claim. Diamonds are the paper's numbers."
+    return SEE if row.experiment.kind == "training" else COMPUTED
 
 
 Point = tuple[float, float, str]
@@ -63,7 +75,7 @@ def _panel(figure: style.Sketch, row: Row, name: str, col: int) -> None:
     means: list[Point] = []
     theirs: list[Point] = []
     deviations: list[float] = []
-    arms = row.arms
+    arms = _arms(row)
     for place, arm in enumerate(arms):
         values = {s: v[name] for s, v in row.numbers.get(arm, {}).items() if name in v}
         for seed, value in values.items():

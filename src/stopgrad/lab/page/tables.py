@@ -262,6 +262,7 @@ def arms(row: Row) -> Table:
     shown = shown_measures(row)
     theirs = row.experiment.paper_numbers
     names = dict.fromkeys(arm.name for one in (row, *row.elsewhere.values()) for arm in one.experiment.arms)
+    names = names or dict.fromkeys(theirs)
     names |= {CONTROL: None} if row.control else {}
     columns: list[tuple[str, ...]] = [("arm", *names)]
     for name in shown:
