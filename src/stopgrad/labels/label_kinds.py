@@ -11,8 +11,8 @@ from stopgrad.errors import UsageError
 
 MOST_GRADES = 10
 """So few different numbers that repeat are classes, such as the grades 0, 0.5 and 1."""
-MOST_SINGLES = 50
-"""Up to so many labels may all differ, since they may be a first example of each class."""
+FEW_SINGLES, MOST_SINGLES = 20, 50
+"""So many labels may all differ, as a first example of each class: in any folder, and in a large one."""
 _NUMBER = re.compile(
     r"[$€£]? ?(?P<number>[-+−]?[.,]?\d(?:[\d.,]|[ '’](?=\d{3}))*(?:[eE][-+]?\d+)?) ?"
     r"(?P<unit>[%$€£]|°?[^\W\d_]{0,6}(?:/\w{1,3})?)"
@@ -40,7 +40,7 @@ _LIST = re.compile(r"""(?:\{["']choices["']: ?)?\[(.*)\]\}?""")
 def check_repeats(labels: Collection[str], images: int) -> None:
     """Raise `UsageError` if nearly all labels differ, and they are many, or are those of most ``images``."""
     singles = [label for label, count in Counter(labels).items() if count == 1]
-    if len(singles) > max(0.8 * len(labels), min(MOST_SINGLES, max(MOST_GRADES, images // 2))):
+    if len(singles) > max(0.8 * len(labels), min(MOST_SINGLES, max(FEW_SINGLES, images // 2))):
         raise UsageError(
             f"{len(singles):,} of {len(labels):,} labels occur only once ({some(singles)}), so they name "
             "images and not classes; choose another column with --set data.label=COLUMN, or for subfolders "

@@ -40,6 +40,7 @@ from stopgrad.data.standard.imagenet import ILSVRC, find_imagenet
 from stopgrad.data.standard.stl10 import load_stl10
 from stopgrad.data.standard.tiny_imagenet import load_tiny_imagenet
 from stopgrad.errors import UsageError, unknown
+from stopgrad.labels.label_kinds import check_repeats
 
 __all__ = [
     "DATASETS",
@@ -285,6 +286,9 @@ def _divide(found: Found, settings: DataSettings) -> Partition:
 def _trainable(found: Found, settings: DataSettings) -> Partition:
     """Divide the images; `UsageError` if they are too few for three parts."""
     found.require("train", FEWEST)
+    is_new = settings.opened.splits is None and settings.options.tools
+    if is_new and settings.labels not in (None, NONE) and settings.label_kind != "classes":
+        check_repeats([found.names[at] for at in found.label[found.label >= 0]], len(found.store))
     partition = _divide(found, settings)
     if not all(len(partition.rows[name]) for name in PARTS):
         raise UsageError(

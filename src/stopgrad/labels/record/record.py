@@ -20,6 +20,7 @@ from stopgrad.data.usual_names import counted, some
 from stopgrad.errors import UsageError
 from stopgrad.labels.folders.folder_tables import without_label_rasters
 from stopgrad.labels.interpreter import same
+from stopgrad.labels.label_kinds import check_repeats
 from stopgrad.labels.objects.arrays import LabelsLike, is_in_memory
 from stopgrad.labels.record import sharing
 from stopgrad.labels.record.defaults import Defaults, is_copy
@@ -364,6 +365,8 @@ class Record:
         if _are_measured(lines):
             values = np.full(count, np.nan)
             values[list(lines)] = [np.nan if line.value is None else line.value for line in lines.values()]
+        elif self.settings.label_kind != "classes":
+            check_repeats([line.label for line in lines.values() if line.label and not line.asked], count)
         groupings = groupings_of(
             self.finder, self._layers, labels.index if values is None else np.full(count, -1)
         )
