@@ -168,7 +168,6 @@ class Project:
         """Stop a fine-tuning that keeps its teacher, during its training or its delivery."""
         with killed_at(self.rng.integers(20, 45)) as was_killed:
             finetune(parent := self.any_run(), new := self.new_run(), "teacher")
-        print("KILL", was_killed, sorted(os.listdir(new)))
         if was_killed and not RunFolder(new).summary.exists():
             self.stopped[new] = parent
         else:
@@ -211,7 +210,6 @@ KINDS = ("workbook", "table of the run", "subfolders")
 def test_all_finished_runs_have_the_same_labels_and_groups(kind, seed):
     project = Project(kind, [seed, KINDS.index(kind)])
     for step in [*project.rng.permutation([*STEPS, *STEPS[:2], *STEPS[-2:]]), "resume", "label"]:
-        print(step)
         getattr(project, step)()
         project.check()
 
@@ -300,6 +298,17 @@ def test_a_kill_at_any_step_of_the_delivery_is_refused_and_then_resumed(first):
         shutil.rmtree(run)
     assert step > 15
     np.testing.assert_allclose(sg.embed(run, part="all", quiet=True).vectors, vectors, atol=1e-5)
+
+
+def test_a_training_that_has_not_begun_does_without_its_parent_and_keeps_its_ignore(first):
+    finetune(first, "runs/one", labels=FIRST)
+    with mock.patch("stopgrad.training.finetuning.run.run", side_effect=Killed), pytest.raises(Killed):
+        sg.finetune("runs/one", out="runs/two", epochs=1, ignore="blur", quiet=True)
+    shutil.rmtree("runs/one")
+    with mock.patch.object(Comparison, "matches", False):
+        assert sg.finetune("runs/two", resume=True, quiet=True)["finetuned"]["is_continued"]
+    assert seen_by("runs/two")[0] == FIRST
+    assert finetune("runs/two", "runs/three")["finetuned"]["asked"]["ignore"] == '"blur"'
 
 
 def test_a_second_folder_shares_the_groups_column_but_changes_no_column_of_the_first(first):

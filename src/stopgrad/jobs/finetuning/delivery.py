@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
-from stopgrad._utils.files import link_or_copy, remove_leftovers, to_json, whole_file, write_text
+from stopgrad._utils.files import JsonObject, link_or_copy, remove_leftovers, to_json, whole_file, write_text
 from stopgrad.errors import UsageError
 from stopgrad.labels.record.places import Places
 from stopgrad.labels.record.sharing import back_up
@@ -45,6 +45,14 @@ def keep_teacher(folder: RunFolder, teacher: RunFolder) -> None:
         _copy([teacher.summary], teacher, spare)
 
 
+def find_teacher(folder: RunFolder, named: Path, about: JsonObject) -> RunFolder:
+    """Return the teacher of an unfinished run, or its spare. ``about`` is that of the training set."""
+    for place in (named, folder.teacher_run, Path(about["from"]), spare_teacher(folder).path):
+        if checksum_of_run(place) == about.get("teacher", about["asked"]["RUN"]):
+            return RunFolder(place)
+    raise UsageError(f"--resume: {folder.path} needs its teacher, {about['from']}; name that run")
+
+
 def deliver(folder: RunFolder, teacher: Path) -> dict[str, Any]:
     """Finish a run whose training has ended, and return its summary."""
     if not folder.summary.is_file():
@@ -58,13 +66,10 @@ def deliver(folder: RunFolder, teacher: Path) -> dict[str, Any]:
 def _put_teacher_first(folder: RunFolder, named: Path) -> None:
     small = RunFolder(folder.small_run)
     about = Run(small.path).summary["finetuned"]
-    places = (named, folder.teacher_run, Path(about["from"]), spare_teacher(folder).path)
-    wanted = about.get("teacher", about["asked"]["RUN"])
-    if (place := next((one for one in places if checksum_of_run(one) == wanted), None)) is None:
-        raise UsageError(f"--resume: {folder.path} needs its teacher, {about['from']}; name that run")
+    teacher = find_teacher(folder, named, about)
     if not small.config.is_file():
         _keep_network(folder, small)
-    _copy_encoder(teacher := RunFolder(place), folder)
+    _copy_encoder(teacher, folder)
     _copy((getattr(teacher, name) for name in _VECTORS), teacher, folder)
     if (images := images_of(small)) is not None and images.found and images.place.is_dir():
         keep_images(folder, images.place)  # they may have moved since the teacher was made

@@ -1,5 +1,6 @@
 """`stopgrad finetune`: train a small network on a whole folder, from few labels."""
 
+import json
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
@@ -23,7 +24,13 @@ from stopgrad.errors import UsageError
 from stopgrad.jobs import new_runs
 from stopgrad.jobs.adapting import adapt
 from stopgrad.jobs.finetuning import data_options, preparing, teacher
-from stopgrad.jobs.finetuning.delivery import checksum_of_run, deliver, keep_teacher, spare_teacher
+from stopgrad.jobs.finetuning.delivery import (
+    checksum_of_run,
+    deliver,
+    find_teacher,
+    keep_teacher,
+    spare_teacher,
+)
 from stopgrad.jobs.finetuning.folders import TrainingFolders, check_labels
 from stopgrad.jobs.finetuning.window import best_window
 from stopgrad.jobs.inputs import Data, Inputs, data_changes, job
@@ -96,7 +103,8 @@ def finetune(
         ignore: what does not matter in the images, as for `adapt`; by default as for the run.
         seed: random seed.
         device: "auto", "cpu", "cuda" or "mps".
-        resume: whether to continue the stopped run in ``out``, or start one if there is none.
+        resume: whether to continue the stopped run in ``out``, or start one if there is none. A stopped run
+            may also be named as ``run``.
         plan: whether to only return what would be done.
         quiet: whether to hide the progress.
         settings: any other setting of a training, nested: ``optimizer={"lr": 0.001}``.
@@ -131,6 +139,8 @@ def finetune(
         RunFolder(given).check_finished()
     is_images = given.is_dir() and not RunFolder(given).is_run()
     source = folder.teacher_run if is_images else _ended(given).path if is_new else given
+    if is_new and not is_images:
+        changes = _given_to_parent(source) | changes
     fabric = connect(device, "fp32")  # the precision of the training depends on its views
     with freed_memory_kept(), peers(fabric), display(not quiet) as shown, listed_once():
         if is_new and is_images:
@@ -152,12 +162,7 @@ def finetune(
         if ended := on_first(fabric, lambda: _summary_of_training(folder)):
             _check_resumed(folder, ended["finetuned"]["asked"], request)
         else:
-            training_set = TrainingSet.read(folder.material)
-            if not is_new:
-                _check_resumed(folder, training_set.about["asked"], request)
-            machine = {"device": device, "precision": changes.get("precision", "auto")}
-            stored = complete(validate(read_yaml(folder.config)).but(**machine))
-            training.run(stored, launch(stored), folder, training_set, request.template)
+            _train(request, folder, is_new)
         if not fabric.is_global_zero:
             return Summary({})
         summary = deliver(folder, source)
@@ -233,6 +238,13 @@ def _ended(run: Path) -> RunFolder:
     return folder
 
 
+def _given_to_parent(run: Path) -> dict[str, Any]:
+    """Return the ``ignore`` of a fine-tuning that has kept its teacher, whose own settings lack it."""
+    about = Run(run).summary.get("finetuned") or {}
+    asked = about["asked"] if about.get("delivered") == "teacher" else {}
+    return {"ignore": json.loads(asked["ignore"])} if "ignore" in asked else {}
+
+
 def _is_new(folder: RunFolder, given: Path, resume: bool) -> bool:
     """Whether the training has yet to be prepared; `UsageError` if the folder holds anything else."""
     if resume and folder.is_being_finetuned and folder.config.is_file():
@@ -244,9 +256,12 @@ def _is_new(folder: RunFolder, given: Path, resume: bool) -> bool:
         if not begun.is_finetuned and "finetuned" not in begun.summary:
             raise UsageError(f"--out {folder.path}: holds a run of another command; choose another folder")
         return False
-    was_stopped = resume and any(
-        map(Path.exists, (folder.teacher_run, folder.label_table, spare_teacher(folder).path))
+    first = (
+        folder.teacher_run,
+        spare_teacher(folder).path,
+        *folder.path.glob(f"*{folder.label_table.name}*"),
     )
+    was_stopped = resume and any(map(Path.exists, first))
     if folder.path.is_dir() and any(folder.path.iterdir()) and not was_stopped:
         raise UsageError(f"--out {folder.path}: is not empty; choose a new folder, or add --resume")
     return True
@@ -320,6 +335,18 @@ def _prepare(request: _Request, folder: RunFolder, seconds: float | None, until:
     keep_teacher(folder, source.loaded.folder)
     training_set.save(folder.material)
     write_settings(folder, settings)
+
+
+def _train(request: _Request, folder: RunFolder, is_new: bool) -> None:
+    training_set, changes = TrainingSet.read(folder.material), request.changes
+    if not is_new:
+        _check_resumed(folder, training_set.about["asked"], request)
+    settings = validate(read_yaml(folder.config))
+    if not is_new and training_set.about["is_continued"] and not folder.start.exists():
+        parent = find_teacher(folder, request.run, training_set.about)  # it may have moved, or be gone
+        settings = settings.but(encoder=settings.encoder.but(weights=str(parent.path)))
+    settings = complete(settings.but(device=changes["device"], precision=changes.get("precision", "auto")))
+    training.run(settings, launch(settings), folder, training_set, request.template)
 
 
 def _check_resumed(folder: RunFolder, before: Mapping[str, Any], request: _Request) -> None:
