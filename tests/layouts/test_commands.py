@@ -235,6 +235,12 @@ def test_wrong_settings_get_one_line(flags, says, run, stopgrad):
     assert says in ended.err.splitlines()[-1]
 
 
+def test_embed_writes_all_images_of_a_run_with_its_splits(run, tmp_path):
+    assert embedded(run, None, tmp_path) == stored(run)
+    tested = {name: own for name, own in stored(run).items() if own[1] == "test"}
+    assert embedded(run, None, tmp_path, part="test") == tested != {}
+
+
 def test_labels_given_after_the_training_are_tested_on_its_test_images(run, tmp_path):
     (table := tmp_path / "t.csv").write_text(
         "".join(f"{i:03}.jpg,{'ab'[i % 2]}\n" for i in range(16)), "utf-8"
