@@ -263,10 +263,12 @@ def test_bad_input_gets_one_line_and_leaves_nothing(run, changes, why):
     assert [path.name for path in Path().iterdir()] == ["run"]
 
 
-def test_large_jpegs_are_decoded_as_for_the_training(run, tuned):
+def test_large_jpegs_are_decoded_in_full_as_for_an_export(run, tuned):
     shutil.copytree(tuned, "new")
     Path("large").mkdir()
     Image.effect_noise((256, 256), 80).convert("RGB").save("large/noise.jpg")
-    for name, are_same in ((run, False), ("new", True)):
+    for name in (run, "new"):
         usual, fast = (sg.embed(name, data="large", fast=fast, quiet=True).vectors for fast in (False, True))
-        assert np.array_equal(usual, fast) == are_same
+        encoder = sg.load_encoder(name)
+        exported = encoder(encoder.transform("large/noise.jpg")[None]).detach().numpy()
+        assert abs(usual - exported).max() < 1e-3 * abs(usual).max() < abs(fast - exported).max()

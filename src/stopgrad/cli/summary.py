@@ -20,7 +20,7 @@ def summary_lines(summary: dict[str, Any]) -> list[str]:
         lines += [compared.says, *rows, ""]
     if not ended.adapted:
         lines += [f"{name:<22}{percent(value)}" for name, value in accuracies(ended)]
-    lines += skipped_lines(summary["skipped"])
+    lines += skipped_lines((summary.get("finetuned") or {}).get("skipped", summary["skipped"]))
     lines += [f"{'note':<22}{note}" for note in (summary.get("read") or {}).get("notes", ())]
     lines.append(
         f"{'report':<22}{ended.folder.report if ended.folder.report.exists() else 'none, see train.log'}"

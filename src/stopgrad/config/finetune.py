@@ -55,7 +55,7 @@ def settings_for(
         network = merge(network, {"encoder": {"resize": {"trim": NO_BORDER}}})
     common: dict[str, Any] = {
         "method": "supervised",
-        "self_training": {},
+        "self_training": {"fast_decode": False},
         "work": work,
         "data": data.model_dump(mode="json"),
         "views": "mild-unflipped" if isinstance(teacher, AdaptSettings) else teacher.model_dump()["views"],

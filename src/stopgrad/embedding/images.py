@@ -155,6 +155,11 @@ class ImageSet:
             self.part.losses.add(self.part.row(int(i)), RangeLoss(clipped, bool(flattened)), warn=False)
         return self.part.losses.notes()
 
+    def with_damaged(self, unreadable: dict[int, str]) -> list[Skipped]:
+        """Return the skipped files, and the rows that have since turned out to be unreadable."""
+        damaged = (Skipped(self.name(row), f"damaged: {why}") for row, why in sorted(unreadable.items()))
+        return [*self.skipped, *damaged]
+
     def name(self, i: int) -> str:
         """Return the id of an image."""
         return self.part.name(i)

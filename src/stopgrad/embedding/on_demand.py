@@ -28,14 +28,13 @@ class FullVectors(VectorCache):
     """The full encoder's vectors.
 
     ``into`` leaves the run as it is. New vectors then go to that folder, or stay in memory if it is empty.
-    A fine-tuned network was trained on JPEGs that were decoded at a smaller size, so it always gets those.
     """
 
     def __init__(
         self, loaded: LoadedRun, part: Part, options: Options = USUAL, fabric: Fabric | None = None,
         into: Sequence[Path] | None = None,
     ) -> None:  # fmt: skip
-        options = options._replace(fast=True) if loaded.is_finetuned else options
+        options = options._replace(fast=True) if loaded.decodes_fast else options
         super().__init__(loaded, part, _store(loaded.folder.known_vectors, into), options, fabric)
         on_first(self._fabric, self._import)
 

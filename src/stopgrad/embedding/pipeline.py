@@ -13,7 +13,6 @@ from stopgrad._utils.progress import phase
 from stopgrad.data.describe import crop_notes
 from stopgrad.data.files.caches.file_checks import Ints
 from stopgrad.data.files.storage import Place, check_writable
-from stopgrad.data.sources import Skipped
 from stopgrad.embedding._result import Embedding
 from stopgrad.embedding.cache import Options, VectorCache
 from stopgrad.embedding.export import VectorExport
@@ -110,13 +109,12 @@ def _counted(images: ImageSet, cache: VectorCache) -> tuple[Ints, dict[str, Any]
 
 def describe(images: ImageSet, kept: Ints, records: Records, unreadable: dict[int, str]) -> dict[str, Any]:
     """Return what reading has shown about the rows ``kept``, which have these records, and the others."""
-    damaged = [Skipped(images.name(row), f"damaged: {reason}") for row, reason in sorted(unreadable.items())]
     cut = [images.name(row) for row in kept[records["cut"]]]
     return {
         "images": len(kept),
         "part": images.selection,
         "content_in_border": cut,
-        "skipped": [asdict(file) for file in (*images.skipped, *damaged)],
+        "skipped": [asdict(file) for file in images.with_damaged(unreadable)],
         "notes": [*images.notes, *images.range_notes(kept, records["loss"]), *_border_notes(cut)],
     }
 

@@ -124,28 +124,33 @@ class Squares:
 
 
 class LoadedSquares(NamedTuple):
-    """The ``rows`` (N,) that were read, their ``images`` as uint8 (N, C, S, S), how many could not be read,
+    """The ``rows`` (N,) that were read, their ``images`` as uint8 (N, C, S, S), why others could not be read,
     and which (N,) have content that was ``cut`` off."""
 
     rows: Ints
     images: Tensor
-    unreadable: int
+    unreadable: dict[int, str]
     cut: NDArray[np.bool_]
 
 
 def read_squares(
-    part: Part, rows: Ints, side: int, resize: Resize, enough: Callable[[int], bool] = lambda _: False
+    part: Part,
+    rows: Ints,
+    side: int,
+    resize: Resize,
+    enough: Callable[[int], bool] = lambda _: False,
+    fast: bool = True,
 ) -> LoadedSquares:
     """Read images in this order, until ``enough`` is true for the number of those that were tried."""
     found, images = list[Seen](), torch.empty(len(rows), part.channels, side, side, dtype=torch.uint8)
-    unreadable = 0
-    with closing(Squares(part, rows, side, resize, True, b"", np.empty(0, np.int64)).read()) as reads:
+    unreadable: dict[int, str] = {}
+    with closing(Squares(part, rows, side, resize, fast, b"", np.empty(0, np.int64)).read()) as reads:
         for read in reads if len(rows) else ():
             images[len(found) : len(found) + len(read.new)] = read.pixels
             found += read.new
-            unreadable += len(read.unreadable)
+            unreadable |= read.unreadable
             progress.advance(len(read.new) + len(read.unreadable))
-            if enough(len(found) + unreadable):
+            if enough(len(found) + len(unreadable)):
                 break
     images = images if len(found) == len(rows) else images[: len(found)].clone()
     rows, cut = np.array([seen.row for seen in found], np.int64), np.array([seen.cut for seen in found], bool)

@@ -42,6 +42,9 @@ class SelfTraining(Frozen):
     """How much the teacher's opinion still counts then, if that of the moving average counts 1."""
     smoothing: float = Field(0.1, ge=0, lt=1)
     """Share of each target that is spread over all classes (label smoothing)."""
+    fast_decode: bool = True
+    """Whether large JPEGs are decoded at a smaller size, in training and ever after. No export can do that,
+    so new runs turn it off."""
 
     def build(self, encoder: Encoder, classes: int) -> "SelfTrainingLearner":
         """Build a learner from ``encoder`` for ``classes`` classes."""

@@ -32,7 +32,7 @@ ADDED_TO_TILED: dict[int, dict[str, Any]] = {
 }
 ADDED = {2: ADDED_IN_2, 3: ADDED_IN_3, 4: ADDED_IN_4}
 
-ONLY_FOR_OLD_RUNS = {"rule", "data.rules", "data.decoder", "drop_registers"}
+ONLY_FOR_OLD_RUNS = {"rule", "data.rules", "data.decoder", "drop_registers", "self_training.fast_decode"}
 """The reference of the settings leaves these out, and `OLD_INTERPOLATION`."""
 
 # Versions 1 and 2 had no number. Unlike a file written by hand, theirs have all of these entries.

@@ -55,6 +55,12 @@ class LoadedRun:
         """Whether `stopgrad finetune` has trained the encoder."""
         return isinstance(self.settings, RunSettings) and self.settings.self_training is not None
 
+    @property
+    def decodes_fast(self) -> bool:
+        """Whether the encoder needs large JPEGs to be decoded at a smaller size, as in its fine-tuning."""
+        training = self.settings.self_training if isinstance(self.settings, RunSettings) else None
+        return training is not None and training.fast_decode
+
     def network(self, layer: Layer) -> nn.Module:
         """Return the network that ends in a layer. Without a projector, z is the same as h."""
         if layer == "h" or self.learner is None:

@@ -4,6 +4,7 @@ Shapes: N images of a folder, K classes.
 """
 
 import time
+from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
@@ -57,7 +58,10 @@ def load(
     checked = _checked(own, is_seen, in_sample)
     of_other = 0 if folders.other is None else min(len(folders.other.held), most // 2)
     halfway = until if until is None or folders.other is None else (time.monotonic() + until) / 2
-    rows, images, skipped, _ = _loaded(own, in_sample | checked, is_seen, most - of_other, settings, halfway)
+    rows, images, unreadable, _ = _loaded(
+        own, in_sample | checked, is_seen, most - of_other, settings, halfway
+    )
+    skipped = own.source.images.with_damaged(unreadable)
     probabilities, confidence = torch.zeros(count, len(classes)), torch.zeros(count)
     probabilities[pseudo_labels.rows], confidence[pseudo_labels.rows] = (
         pseudo_labels.probabilities,
@@ -84,12 +88,16 @@ def load(
         more["labels"] = torch.from_numpy(np.where(other.train, other.numbers(classes), -1)[rows])
         more["withheld"] = torch.full((len(rows),), -1)
         columns = {name: torch.cat([column, more[name]]) for name, column in columns.items()}
-        ids, skipped = [*ids, *map(other.source.images.name, rows.tolist())], skipped + unreadable
+        ids, skipped = (
+            [*ids, *map(other.source.images.name, rows.tolist())],
+            skipped + other.source.images.with_damaged(unreadable),
+        )
     counts = {
         "images": int((~columns["checked"] & ~columns["foreign"]).sum()),
         "other_images": int(columns["foreign"].sum()),
         "teacher_images": len(pseudo_labels.rows),
-        "unreadable": skipped,
+        "unreadable": sum(file.count is None for file in skipped),
+        "skipped": list(map(asdict, skipped)),
     }
     return TrainingSet(classes=list(classes), ids=ids, about={**about, **counts}, **columns)
 
@@ -136,9 +144,10 @@ def _loaded(
     def enough(tried: int) -> bool:
         return until is not None and tried >= first and time.monotonic() > until
 
+    fast = settings.self_training is not None and settings.self_training.fast_decode
     with phase("Loading images", len(rows)):
         return read_squares(
-            folder.source.images.part, rows, side_of(settings), settings.encoder.resize, enough
+            folder.source.images.part, rows, side_of(settings), settings.encoder.resize, enough, fast
         )
 
 

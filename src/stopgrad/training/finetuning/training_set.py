@@ -13,6 +13,7 @@ import torch
 from torch import Tensor
 
 from stopgrad.config.schema import RunSettings
+from stopgrad.data.skipped import Skipped
 from stopgrad.data.sources import IMAGENET_MEAN, IMAGENET_STD, ArrayPart, Dataset, for_channels
 from stopgrad.stored.checkpoint import load_tensors, save_tensors
 from stopgrad.stored.formats import MATERIAL
@@ -103,5 +104,15 @@ class TrainingSet:
             for values in (data.mean or IMAGENET_MEAN, data.std or IMAGENET_STD)
         )
         return Dataset(
-            data.name, tuple(self.classes), channels, mean, std, train, checked, checked, checked, None
+            data.name,
+            tuple(self.classes),
+            channels,
+            mean,
+            std,
+            train,
+            checked,
+            checked,
+            checked,
+            None,
+            left_out=tuple(Skipped(**file) for file in self.about.get("skipped", ())),
         )
