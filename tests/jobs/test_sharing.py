@@ -21,8 +21,10 @@ from PIL import Image
 
 import stopgrad as sg
 from stopgrad.errors import UsageError
+from stopgrad.exports import export_encoder
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inputs import Inputs
+from stopgrad.networks.encoders import EncoderSettings, build_encoder
 
 from .conftest import KINDS, paint, png, write_rows
 
@@ -197,3 +199,16 @@ def test_the_onnx_file_answers_as_classify_does(run, quick_onnx, capsys):
             assert found["names"][found["index"][0]] == row["class"]
             assert found["confidence"][0] == pytest.approx(row["confidence"], abs=0.005)
             assert found["unfamiliar"][0] == (row["flag"] == "unfamiliar")
+
+
+def test_the_example_for_timm_turns_a_photograph_upright(in_scratch):
+    encoder = build_encoder(EncoderSettings(name="resnet18"), 3, 32)
+    export_encoder(encoder, Path("runs/mine/exported"), "safetensors", {"mean": [0.5] * 3, "std": [0.2] * 3})
+    exif = Image.Exif()
+    exif[0x0112] = 3
+    Image.linear_gradient("L").resize((32, 32)).convert("RGB").save("query.jpg", exif=exif)
+    (guide,) = re.findall(r"```py\n(import timm[^`]*)```", (GUIDES / "vectors.md").read_text("utf-8"))
+    exec(guide, found := {})
+    ours = sg.load_encoder("runs/mine/exported")
+    expected = ours(ours.transform("query.jpg")[None]).detach()
+    torch.testing.assert_close(found["vector"], expected, rtol=0, atol=0.01 * float(expected.max()))

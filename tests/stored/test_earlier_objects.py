@@ -41,3 +41,12 @@ def test_a_class_may_be_renamed_in_a_module_that_stays(monkeypatch):
     module = sys.modules["stopgrad.stored.answers"]
     assert found is module.Entry
     assert not hasattr(module, "Question")
+
+
+@pytest.mark.filterwarnings("ignore:Trying to unpickle estimator")
+def test_an_adapter_that_is_pickled_again_loses_its_pictures_and_paths(written_by):
+    written_by("1e8283c5-objects", "objects/adapter")
+    old = pickle.loads(Path("objects/adapter").read_bytes())
+    again = pickle.loads(pickle.dumps(old))
+    assert {"views.png", "splits.json", "evaluation.npz"} <= old._run.files.keys() - again._run.files.keys()
+    np.testing.assert_allclose(*map(ANSWERS["adapter"], (again, old)), atol=1e-4)

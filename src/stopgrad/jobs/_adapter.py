@@ -236,7 +236,7 @@ class Adapter(TransformerMixin, BaseEstimator):
     def __deepcopy__(self, memo: dict[int, Any]) -> Self:
         """Keep what a pickle leaves out."""
         other = type(self).__new__(type(self))
-        vars(other).update(deepcopy(vars(self) | {"_network": None}, memo))
+        other.__dict__.update(deepcopy(self.__dict__ | {"_network": None}, memo))
         return other
 
     @contextmanager

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from stopgrad.data.tiles.store import map_columns_last
-from stopgrad.jobs.fitting import DOUBTFUL, FIGURES, UNFAMILIAR, UNREADABLE, Predictions
+from stopgrad.jobs.fitting import DOUBTFUL, FIGURES, UNFAMILIAR, UNREADABLE, Predictions, figure_notes
 from stopgrad.jobs.images import EmbeddedImages
 from stopgrad.jobs.model_metadata import ModelMetadata
 from stopgrad.labels.record.known import KnownLabels
@@ -68,7 +68,11 @@ class Classification:
             **predictions.figures,
             "unfamiliar": flags[UNFAMILIAR],
             "doubtful": flags[DOUBTFUL],
-            "notes": list(dict.fromkeys([*about["notes"], *self.notes, *self._about_finetuning()])),
+            "notes": list(
+                dict.fromkeys(
+                    [*about["notes"], *self.notes, *self._about_figures(), *self._about_finetuning()]
+                )
+            ),
         }
 
     @cached_property
@@ -83,6 +87,10 @@ class Classification:
             "megabytes": file.stat().st_size / 1e6,
             **{name: figures.get(name) for name in ("accuracy", "cross_validated")},
         }
+
+    def _about_figures(self) -> list[str]:
+        has_scenes = bool(self.embedded.source.settings.tile)
+        return [] if self.known is None else figure_notes(self.known, self.predictions, has_scenes)
 
     def _about_finetuning(self) -> list[str]:
         if (self._run.summary.get("finetuned") or {}).get("delivered") != "teacher":

@@ -59,6 +59,8 @@ def export_onnx(model: Model, embedded: EmbeddedImages, path: Path) -> list[str]
             raise UsageError("--onnx: the encoder is too large for one file; export it with stopgrad export")
         encoder, described = onnx.load(exported.model), json.loads(exported.description.read_bytes())
         notes = exported.notes() if files else []
+    if loaded.decodes_fast and any(file.suffix.lower() in (".jpg", ".jpeg") for file in files):
+        notes.append("this run decodes large JPEGs at a smaller size, which the file cannot; fine-tune again")
     head = onnx.compose.add_prefix(_traced(model, embedded.vectors[:CHECKED]), "head/")
     # the outputs get their names back; onnx 1.17 would prefix them even with rename_outputs=False
     for output, name in zip(head.graph.output, model.outputs, strict=True):

@@ -14,10 +14,8 @@ from stopgrad.jobs.classifying._from_labels import from_labels, keep
 from stopgrad.jobs.classifying._from_saved import from_saved
 from stopgrad.jobs.classifying._outputs import OutputFiles
 from stopgrad.jobs.classifying.classified import Classified
-from stopgrad.jobs.fitting import figure_notes
 from stopgrad.jobs.inputs import Data, Inputs, data_changes, job
 from stopgrad.labels.objects.arrays import LabelsLike
-from stopgrad.stored.run import RunFolder
 
 
 @job()
@@ -84,8 +82,6 @@ def classify(
         if predictions.is_new:
             keep(result)
         table, maps = outputs.write_tables(result)
-        if known is not None:
-            result.notes += figure_notes(known, predictions, has_scenes=bool(embedded.source.settings.tile))
         exported = outputs.write_onnx(result)
     return Classified(result.entries(table, exported, maps), result.table)
 
@@ -96,4 +92,4 @@ def _to_align(inputs: Inputs, classifier: str | Path | None) -> str | Path:
         raise UsageError("--align adjusts a saved classifier, and --labels makes a new one; remove one")
     if str(classifier) == NONE:
         raise UsageError("--align adjusts a saved classifier, and --classifier none uses none; remove one")
-    return RunFolder.existing(inputs.run).path if classifier is None else classifier
+    return inputs.loaded.folder.path if classifier is None else classifier
