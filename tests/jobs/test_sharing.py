@@ -202,11 +202,11 @@ def test_the_onnx_file_answers_as_classify_does(run, quick_onnx, capsys):
 
 
 def test_the_example_for_timm_turns_a_photograph_upright(in_scratch):
-    encoder = build_encoder(EncoderSettings(name="resnet18"), 3, 32)
+    encoder = build_encoder(EncoderSettings(name="resnet18"), 3, 128)
     export_encoder(encoder, Path("runs/mine/exported"), "safetensors", {"mean": [0.5] * 3, "std": [0.2] * 3})
     exif = Image.Exif()
     exif[0x0112] = 3
-    Image.linear_gradient("L").resize((32, 32)).convert("RGB").save("query.jpg", exif=exif)
+    Image.linear_gradient("L").resize((128, 128)).convert("RGB").save("query.jpg", exif=exif)
     (guide,) = re.findall(r"```py\n(import timm[^`]*)```", (GUIDES / "vectors.md").read_text("utf-8"))
     exec(guide, found := {})
     ours = sg.load_encoder("runs/mine/exported")
