@@ -332,6 +332,8 @@ def _prepare(request: _Request, folder: RunFolder, seconds: float | None, until:
             )
         settings = settings.but(batch_size=count // 8 * 8)
     settings = preparing.begin_run(folder, folders, settings)
+    if request.run == folder.teacher_run:
+        folders.own.record.remember_given()
     keep_teacher(folder, source.loaded.folder)
     training_set.save(folder.material)
     write_settings(folder, settings)
