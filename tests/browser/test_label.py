@@ -68,8 +68,6 @@ def answer(page, names):
     if (name := kind(shown(page))) in names:
         press(page, str(names.index(name) + 1))
         return
-    if names:
-        press(page, "n")
     names.append(name)
     page.keyboard.type(name)
     press(page, "Enter")
@@ -103,7 +101,7 @@ def review(page):
         assert submit(page, "New name of the class", new) == expected
     expect(page.locator("#classes option")).to_have_count(2)
     for _ in range(3):
-        press(page, "u")
+        press(page, "Control+z")
     assert column("labels.csv", "label") == before
 
 
@@ -117,12 +115,25 @@ def write_classes(page):
 
 
 def improve(page):
+    """Cancel it once, and then let it finish after an image has been deleted."""
+    summary = page.get_by_label("Summary")
     page.get_by_role("button", name="Improve the encoder").click()
     expect(page.get_by_text("Usually less than a minute")).to_be_visible()
-    assert not list(Path("runs").glob("*-refit1"))
     check_accessibility(page)
     page.get_by_role("button", name="Start").click()
-    expect(page.get_by_label("Summary")).to_contain_text("-refit1.", timeout=LONG)
+    page.get_by_role("button", name="Cancel").click()
+    expect(summary).to_contain_text("Cancelled.", timeout=LONG)
+    assert len(list(Path("runs").iterdir())) == 1
+    expect(summary).to_contain_text("136 images are in")
+
+    Path("photos/000 & #copy.png").unlink()
+    page.get_by_role("button", name="Improve the encoder").click()
+    page.get_by_role("button", name="Start").click()
+    expect(summary).to_contain_text("-refit1.", timeout=LONG)
+    for when in ("before", "after"):
+        expect(summary.get_by_role("row", name=when)).to_contain_text("20 of 20")
+    expect(summary).to_contain_text("changed since classes.csv was written")
+    expect(summary).not_to_contain_text("136 images are in")
 
 
 def test_from_a_folder_to_classes(open_page, server):
@@ -132,10 +143,10 @@ def test_from_a_folder_to_classes(open_page, server):
     name = shown(page)
     expect(page.locator(".classes .main")).to_contain_text(kind(name))
     check_accessibility(page)
-    for key, saved in (("Enter", kind(name)), ("s", "")):
+    for key, saved in (("Enter", kind(name)), ("ArrowRight", "")):
         press(page, key)
         assert column("labels.csv", "label")[name] == saved
-        press(page, "u")
+        press(page, "Control+z")
         assert shown(page) == name not in column("labels.csv", "label")
 
     expect(page.get_by_label("Summary")).to_contain_text("too few labels")
@@ -147,21 +158,22 @@ def test_from_a_folder_to_classes(open_page, server):
     expect(page.get_by_label("Summary")).to_contain_text("Accuracy: 83 to 100 %", timeout=LONG)
     expect(page.get_by_role("progressbar")).to_be_hidden(timeout=LONG)
 
-    press(page, "e")
+    press(page, "+")
     check_accessibility(page)
     page.get_by_role("link", name="Similar images").click()
     expect(page.locator(".tiles img")).to_have_count(24)
     page.get_by_label("Picture").set_input_files("photos/007.png")
-    expect(page.locator("figcaption").first).to_have_text("1.00 007.png")
+    expect(page.locator("figcaption").first).to_contain_text("1.00 007.png")
     check_accessibility(page)
     page.get_by_role("link", name="Duplicates").click()
-    expect(page.locator("figcaption")).to_have_text(["000 & #copy.png", "000.png"])
+    expect(page.locator("figcaption")).to_contain_text(["1.000 000 & #copy.png", "1.000 000.png"])
     check_accessibility(page)
 
     page.get_by_role("link", name="Many at once").click()
     (box := page.locator(".tiles input").first).uncheck()
     refused = box.get_attribute("value")
     check_accessibility(page)
+    idle(page)
     press(page, "Enter")
     expect(page.get_by_label("Summary")).to_contain_text("55 of 136 labelled")
     review(page)

@@ -185,7 +185,7 @@ def test_the_button_is_obeyed_while_a_table_is_being_written(idle, monkeypatch):
 def test_an_improved_encoder_needs_no_second_cheap_pass(idle):
     idle.work.record.save({row: Entry("abc"[row % 3], "chosen") for row in range(2, 24)}, {})
     rows, old = np.arange(150), idle.work.supply.cheap
-    idle.refit()
+    idle.background._improve_encoder()
     assert idle.work.pool.is_complete
     carried, novel = idle.work.supply.cheap.of(rows), idle.work.supply.cheap.novelty(rows)
     assert not torch.allclose(carried, old.of(rows), atol=1e-2)
@@ -199,17 +199,19 @@ def test_an_upload_finds_its_copy_whichever_vector_that_has(idle, waves):
     exact = idle.work.pool.exact
     for row in (exact.argmax(), exact.argmin()):
         name = idle.work.record.ids[row]
-        assert idle._search(io.BytesIO((waves / name).read_bytes()))[0] == {"id": name, "similarity": 1}
+        best = idle._search(io.BytesIO((waves / name).read_bytes()))[0]
+        assert (best["id"], best["similarity"]) == (name, 1)
 
 
 def test_a_failure_is_reported_and_the_work_can_be_repeated(cheap_run, waves):
     work = Labelling.open(Inputs.open(cheap_run, shutil.copytree(waves, "copy"), None, "cpu"))
     gone = work.record.ids[np.flatnonzero(~work.supply.ready)[0]]
-    Path("copy").rename("away")
+    Path("elsewhere").mkdir()
+    Path("copy").rename("elsewhere/away")
     background = Background(work, Path("classes.csv"))
     background.start()
     assert "copy" in settled(background.state)["failure"]
-    (Path("away").rename("copy") / gone).unlink()
+    (Path("elsewhere/away").rename("copy") / gone).unlink()
     background.retry()
     state = settled(background.state)
     background.close()
@@ -373,5 +375,5 @@ def test_the_page_goes_on_with_the_better_run_and_all_labels(idle, monkeypatch, 
     assert idle.work.record.path == table
     about = Run(table.parent.with_name("run-finetuned1")).summary["finetuned"]
     assert about["labels"]["set_aside"] == 6
-    assert f"Now using {idle.work.folder}." in idle.progress()["improved"]
+    assert f"Now using {idle.work.folder}." in idle.progress()["improved"]["says"]
     assert np.flatnonzero(idle.work.record.read().labels.known).tolist() == [*range(24), 30, 31]

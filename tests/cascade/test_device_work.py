@@ -53,11 +53,9 @@ def test_a_search_waits_for_the_batch_that_is_being_embedded(work, waves, monkey
     assert max(most) == 1
 
 
-def test_a_refit_holds_the_lock(work, monkeypatch):
-    monkeypatch.setattr("stopgrad.label_page.api.refitted", lambda self: DEVICE._lock.locked())
-    page = LabelPage(work)
-    page.refit()
-    assert page.work is True
+def test_a_refit_of_python_objects_holds_the_lock(work, monkeypatch):
+    monkeypatch.setattr(Inputs, "has_objects", True)
+    assert LabelPage(work).background._make(work.folder, DEVICE._lock.locked, [])
 
 
 def test_a_waiting_request_comes_before_the_next_step_in_the_background():

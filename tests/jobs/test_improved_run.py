@@ -2,6 +2,7 @@
 
 import shutil
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -9,8 +10,8 @@ import stopgrad as sg
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling._new_run import NewRun
 from stopgrad.jobs.labelling.commands import out_for
-from stopgrad.jobs.labelling.improving import refitted
 from stopgrad.jobs.labelling.labelling import Labelling
+from stopgrad.label_page.background import Background
 from stopgrad.runs.lineage import newest
 
 from .conftest import kind, paint, write_rows
@@ -23,6 +24,13 @@ def work(run, no_report):
     names = [f"{i:03}.png" for i in range(12)]
     write_rows(Path("labels.csv"), [["id", "label", "asked"], *([name, kind(name), ""] for name in names)])
     return Labelling.open(Inputs.open(run, None, "labels.csv", "cpu"))
+
+
+def refitted(work):
+    background = Background(work, CLASSES)
+    with mock.patch.object(Inputs, "has_objects", True):  # no process is started
+        background._improve_encoder()
+    return background.work
 
 
 def test_label_goes_on_with_the_improved_run_and_other_commands_name_it(run, work, capsys):

@@ -15,13 +15,15 @@ from starlette.testclient import TestClient
 import stopgrad as sg
 from stopgrad import cli
 from stopgrad.data.tiles.grid import parsed
+from stopgrad.errors import UsageError
 from stopgrad.explorer.app import create_app
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.label_page.api import LabelPage
+from stopgrad.runs.lineage import newest
 from stopgrad.stored.run import Run
 
-from .conftest import KINDS, adapt, kind, rows_of
+from .conftest import KINDS, adapt, kind, paint, png, rows_of
 
 FILE = Path("labels.csv")
 
@@ -33,8 +35,9 @@ def no_routes(_):
 def page_of(work, run):
     """Return a client of the server, without the routes of theory and runs, which are slow to set up."""
     with mock.patch.multiple("stopgrad.explorer.app", _theory=no_routes, _runs=no_routes):
-        app = create_app([Path(run)], Path("store"), LabelPage(work).router())
+        app = create_app([Path(run)], Path("store"), (served := LabelPage(work)).router())
     client = TestClient(app, base_url="http://127.0.0.1:8474/api/label")
+    client.background = served.background
     client.headers["x-table"] = client.get("summary").json()["table"]
     return client
 
@@ -60,12 +63,21 @@ def answer(page, rounds, **query):
         page.post("labels", json=[{**one, "label": kind(one["id"])} for one in offers]).raise_for_status()
 
 
+def improve(page):
+    """Press "Improve the encoder", and do its work in this process."""
+    page.post("improve").raise_for_status()
+    with mock.patch.object(Inputs, "has_objects", True):
+        page.background._improve_encoder()
+    return page.background.improved
+
+
 def test_suggestions_are_right_and_never_saved(prepared_run, photos):
     answer(page := open_page(prepared_run), 4)
     assert all(one["suggestion"] == kind(one["id"]) for one in page.get("next").json())
     first, *others = page.post("grid", json={"name": "red"}).json()
-    assert {kind(name) for name in others} == {"red"}
-    assert first not in page.post("grid", json={"name": "red", "refused": [first]}).json()
+    assert {kind(one["id"]) for one in others} == {"red"}
+    page.post("labels", json=[{"id": first["id"], "refuses": "red"}]).raise_for_status()
+    assert first not in page.post("grid", json={"name": "red"}).json()
     assert len(rows_of(FILE)) == 16
     sg.embed(prepared_run, "v.npz", photos, labels=FILE)
     assert set(np.load("v.npz")["classes"]) == set(KINDS)
@@ -77,10 +89,10 @@ def test_a_second_tab_neither_overwrites_nor_undoes_a_label(page, prepared_run):
     assert (
         save(other, "000.png", "dog").status_code == save(other, "000.png", "", "", "dog").status_code == 409
     )
-    assert save(other, "001.png", " CAT").json()[0]["label"] == "cat"
+    assert save(other, "001.png", " CAT").json()["said"] == "Saved: “cat” for 001.png."
     save(page, "000.png", "", "", "cat")
     assert FILE.read_text() == "id,label,asked\n001.png,cat,chosen\n"
-    assert page.get("summary").json()["lost"] == 0
+    assert page.get("state").json()["disputed"] == 0
 
 
 @pytest.mark.parametrize("lines", ['000.png,"cat\n001.png,dog', "000.png,a\n000.png,b", "000.png,a,b"])
@@ -141,19 +153,21 @@ def test_every_band_of_a_tiff_is_visible_and_searched_by(tmp_path, monkeypatch, 
     whole, last = (Image.open(io.BytesIO(page.get(f"image?id=3.tif&band={band}").content)) for band in (0, 6))
     assert whole.mode == "RGB"
     assert np.corrcoef(np.ravel(last), tiles[3, 5].ravel())[0, 1] > 0.99
-    assert page.post("search", content=Path("tiles/3.tif").read_bytes()).json()[0] == {
-        "id": "3.tif",
-        "similarity": 1,
-    }
+    best = page.post("search", content=Path("tiles/3.tif").read_bytes()).json()[0]
+    assert (best["id"], best["similarity"]) == ("3.tif", 1)
     assert page.post("search", content=b"no picture").status_code == 422
 
 
 def test_the_button_solves_a_head_that_never_sees_the_random_sample(run, no_report):
     answer(page := open_page(run), 5)
     answer(page, 5, only_random=True)
-    assert page.post("refit").json() is None
+    improved = improve(page)
     summary, chosen = page.get("summary").json(), {row["id"] for row in rows_of(FILE)[:20]}
     assert (summary["run"], summary["accuracy"]["images"]) == (f"{run}-refit1", 20)
+    assert [(one["run"], one["right"]) for one in improved["runs"]] == [
+        (str(run), "20 of 20"),
+        (summary["run"], "20 of 20"),
+    ]
     assert Run(Path(summary["run"])).labelled_ids == chosen
     assert sg.classify(summary["run"], "c.csv", labels=FILE)["accuracy"] == summary["accuracy"]
     FILE.write_bytes(FILE.read_bytes().replace(b"chosen", b"random"))
@@ -174,13 +188,13 @@ def test_a_review_shows_the_whole_class_with_a_wrong_label_first(run, no_report)
     answers = [{"id": name, "label": label, "asked": "chosen"} for name, label in labels.items()]
     page.post("labels", json=answers).raise_for_status()
     first, *others = members(page, "red")["images"]
-    assert first == {"id": "031.png", "label": "red", "asked": "chosen", "instead": KINDS[1]}
+    assert first.items() > {"id": "031.png", "label": "red", "asked": "chosen", "instead": KINDS[1]}.items()
     assert not any(one["instead"] for one in others)
     shown = [one["id"] for one in (*others, *members(page, "red", predicted=True)["images"])]
     assert sorted(shown) == [f"{number:03}.png" for number in range(0, 135, 3)]
-    rest = members(page, "red", shown=["031.png"], first="012.png")
+    rest = members(page, "red", count=15, first="012.png")
     assert (rest["total"], len(rest["images"]), rest["images"][0]["id"]) == (16, 15, "012.png")
-    page.post("refit").raise_for_status()
+    improve(page)
     assert members(page, "red")["images"][0] == first
 
 
@@ -202,10 +216,48 @@ def test_classes_are_renamed_and_merged_and_a_merge_is_taken_back(page):
     assert (apart := table()) == {"000.png": ("Cat", "chosen"), "001.png": ("dog", "confirmed")}
     for old, new in (("dog", " "), ("dog", ""), ("owl", "Cat")):
         assert page.post("rename", json={"old": old, "new": new}).status_code == 422
-    (merged,) = page.post("rename", json={"old": "dog", "new": "cat"}).json()
+    undo = page.post("rename", json={"old": "dog", "new": "cat"}).json()["state"]["undo"]
+    assert undo["words"] == "merging “dog” into “Cat”"
     assert table() == {**apart, "001.png": ("Cat", "confirmed")}
-    save(page, merged["id"], **merged["was"], before=merged["label"])
-    assert table() == apart
+    for _ in range(2):  # the second request only repeats the first
+        page.post("undo", params={"number": undo["number"]}).raise_for_status()
+        assert table() == apart
+
+
+def test_undo_takes_back_only_what_the_tab_has_shown_and_nobody_has_edited(page):
+    answers = [{"id": f"00{i}.png", "label": "cat", "asked": "chosen"} for i in range(3)]
+    first = page.post("labels", json=answers).json()["state"]["undo"]
+    second = save(page, "005.png", "dog").json()["state"]["undo"]
+    assert page.post("undo", params={"number": first["number"]}).status_code == 409
+    page.post("undo", params={"number": second["number"]})
+    FILE.write_text(FILE.read_text().replace("001.png,cat", "001.png,owl"))
+    assert "changed elsewhere: 1" in page.post("undo", params={"number": first["number"]}).json()["said"]
+    assert table() == {"001.png": ("owl", "chosen")}
+
+
+def test_an_answer_is_refused_if_its_picture_or_its_class_has_changed(prepared_run):
+    page = open_page(prepared_run, data=paint(Path("few"), range(6)))
+    shown = {**page.get("next").json()[0], "label": "cat"}
+    assert page.post("labels", json=[{**shown, "is_typed": False}]).status_code == 409
+    Path("few", shown["id"]).write_bytes(png(100))
+    assert "has changed since" in page.post("labels", json=[shown]).json()["detail"]
+    assert not FILE.exists()
+
+
+@pytest.mark.parametrize("fails", [False, True])
+def test_an_improvement_that_is_cancelled_or_fails_leaves_no_run(run, monkeypatch, fails):
+    def refit(_, __, out, *___, **____):
+        out.mkdir()
+        if fails:
+            raise UsageError("the disk is full")
+        page.post("cancel")
+
+    monkeypatch.setattr("stopgrad.jobs.refit", refit)
+    monkeypatch.setattr(Labelling, "with_run", lambda self, _: self)
+    answer(page := open_page(run), 1)
+    improved = improve(page)
+    assert page.get("state").json()["failure"] if fails else improved["says"].startswith("Cancelled")
+    assert list(run.parent.glob("run*")) == [run] == [newest(run)]
 
 
 @pytest.fixture

@@ -106,6 +106,7 @@ class VectorStore:
 
     def __init__(self, own: Sequence[Path] = (), others: Sequence[Path] = ()) -> None:
         self._own, self._folders = list(own), [*own, *others]
+        self._in_run = {folder for folder in own if folder.parent.is_dir()}
         self._files: dict[Path, Piece] = {}
         self._held: list[Piece] = []
 
@@ -208,6 +209,8 @@ class VectorStore:
     def _saved(self, array: NDArray[Any]) -> Path | None:
         full = None
         while self._own:
+            if self._own[0] in self._in_run and not self._own[0].parent.is_dir():
+                return None  # the project was renamed meanwhile, and must not be created again
             try:
                 return save_piece(self._own[0], array)
             except OSError as error:

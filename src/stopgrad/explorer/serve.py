@@ -167,6 +167,9 @@ def label(
                 )
             for warning in warnings(page.work):
                 note(warning)
+            for file in page.work.skipped():
+                if file.count is None:  # the others are no images
+                    note(f"skipped {file.path}: {file.reason}")
         resources.callback(page.background.close)
         about = {**described(page.work), "address": _address(listener), "labels": str(page.work.record.path)}
         app = create_app([page.work.folder], Path("results/ledger"), page.router())

@@ -15,7 +15,7 @@ from pydantic import BaseModel, Field
 from starlette.concurrency import run_in_threadpool
 from torch import Tensor
 
-from stopgrad.classifiers.labels import RESERVED, Entry
+from stopgrad.classifiers.labels import CONFIRMED, Entry
 from stopgrad.data.decoding.decode import UnreadableImage, read_image
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.thumbnails import pixels_at, thumbnail
@@ -26,10 +26,10 @@ from stopgrad.jobs.classifying._own_tables import CLASSES
 from stopgrad.jobs.duplicates.duplicates import groups_of
 from stopgrad.jobs.labelling import offers
 from stopgrad.jobs.labelling.commands import classify_command, out_for, warnings
+from stopgrad.jobs.labelling.editing import Answer, Editor
 from stopgrad.jobs.labelling.figures import assess
-from stopgrad.jobs.labelling.improving import can_refit, improvement_of, refitted
+from stopgrad.jobs.labelling.improving import improvement_of
 from stopgrad.jobs.labelling.labelling import Labelling
-from stopgrad.jobs.labelling.offers import likely_members, next_images
 from stopgrad.jobs.searching import query_reading
 from stopgrad.label_page.background import PAUSE, Background
 from stopgrad.label_page.device_lock import DEVICE
@@ -38,32 +38,36 @@ from stopgrad.labels.tracking.table import Conflict
 
 GRID = 24
 """Number of images that are shown together."""
+RECENT = 8
+"""Number of images in a strip."""
 LARGEST = 2**28
 """Bytes of a picture to search by, at most."""
 
 
 class Change(BaseModel):
-    """A person's answer for an image, which had the label ``before`` when it was shown."""
+    """A person's `Answer` for an image."""
 
     id: str
-    label: str = Field(max_length=1000)
-    asked: Literal["", "chosen", "random", "confirmed", "skipped"]
+    label: str = Field("", max_length=1000)
+    asked: Literal["", "chosen", "random", "confirmed", "skipped"] = ""
     before: str = ""
+    stamp: str = ""
+    is_typed: bool = True
+    refuses: str = ""
 
 
 class Wanted(BaseModel):
-    """A class, and the images that the user has said are not of it."""
+    """A class."""
 
     name: str
-    refused: list[str] = []
 
 
 class Reviewed(BaseModel):
-    """The images that are labelled or else predicted as a class, but for those that are ``shown`` already."""
+    """The first ``count`` images that are labelled or else predicted as a class."""
 
     name: str
     predicted: bool = False
-    shown: list[str] = []
+    count: int = Field(2 * GRID, ge=1)
     first: str | None = None
 
 
@@ -74,12 +78,22 @@ class Renaming(BaseModel):
     new: str = Field(min_length=1, max_length=1000)
 
 
+class Decision(BaseModel):
+    """Whether the page's answer holds, or the table's. ``ids`` are the images, by default all in question."""
+
+    use_page: bool
+    ids: list[str] | None = None
+
+
 class LabelPage:
-    """Answers the page's requests. The labels are in their file alone, so all tabs see the same."""
+    """Answers the page's requests. Each change goes through the `Editor`, and its reply has the new `state`.
+
+    All routes describe an image in the same way: by its ``id``, the ``stamp`` of its file, and its ``label``.
+    """
 
     def __init__(self, work: Labelling) -> None:
-        self.background, self._slow = Background(work, CLASSES.absolute()), Lock()
-        self._groups: tuple[list[str], list[dict[str, Any]]] | None = None
+        self.background, self.editor, self._slow = Background(work, CLASSES.absolute()), Editor(), Lock()
+        self._groups: tuple[object, list[dict[str, Any]]] | None = None
         self._threads = torch.get_num_threads()
         data = work.record.settings
         where = f"{folder_of(data) or data.name}\0{work.record.path.resolve()}"
@@ -92,17 +106,44 @@ class LabelPage:
 
     def router(self) -> APIRouter:
         """Return the routes, each named as its method."""
-        router = APIRouter(tags=["label"])
-        for reading in (self.summary, self.progress, self.next, self.image, self.similar, self.duplicates):
-            router.add_api_route(f"/{reading.__name__}", reading)
-        changing = (self.labels, self.rename, self.lost, self.refit, self.improve, self.classify, self.retry)
-        for posted in (*changing, self.grid, self.members, self.search):
-            checks = [Depends(self._same_table)]
+        router, in_place = APIRouter(tags=["label"]), Depends(self._in_place)
+        for always in (self.state, self.progress):
+            router.add_api_route(f"/{always.__name__}", always)
+        showing = (self.next, self.recent, self.disputed, self.image, self.similar, self.duplicates)
+        for reading in (self.summary, *showing):
+            router.add_api_route(f"/{reading.__name__}", reading, dependencies=[in_place])
+        editing = (self.labels, self.rename, self.undo, self.redo, self.settle, self.restored)
+        working = (self.improve, self.cancel, self.classify, self.retry)
+        for posted in (*editing, *working, self.images, self.grid, self.members, self.search):
+            checks = [Depends(self._same_table), *[in_place] * (posted != self.retry)]
             router.add_api_route(f"/{posted.__name__}", posted, methods=["POST"], dependencies=checks)
         return router
 
+    def state(self) -> dict[str, Any]:
+        """Return what all views share. It is quick. With a ``fault``, it says nothing about the labels."""
+        work = self.work
+        about = {
+            **self.background.state(),
+            "table": self._table,
+            "listing": work.watch.listing,
+            "file": str(work.record.path),
+            "complete": work.is_complete,
+            "bands": work.record.images.part.channels,
+            "tiled": bool(work.record.settings.tile),
+        }
+        try:
+            work.watch.check()
+            return {
+                **about,
+                **self.editor.state(work),
+                "outdated": self.background.is_outdated(),
+                "fault": None,
+            }
+        except UsageError as error:
+            return {**about, "fault": str(error)}
+
     def summary(self) -> dict[str, Any]:
-        """Return the accuracy, the classes, and the command that classifies all images."""
+        """Return the accuracy, the classes, the files that are left out, and the command that classifies."""
         work = self.work
         with self._one_thread():
             figures = assess(work)
@@ -110,16 +151,11 @@ class LabelPage:
         return {
             **figures,
             "run": str(work.inputs.run),
-            "file": str(work.record.path),
             "table": self._table,
             "images": len(work.record.ids) - len(work.pool.unreadable),
-            "complete": work.is_complete,
-            "bands": work.record.images.part.channels,
-            "tiled": bool(work.record.settings.tile),
-            "adapted": can_refit(work),
+            "skipped": work.skipped(),
             "improvement": (steps := improvement_of(work)) and steps.says,
             "warnings": warnings(work),
-            "lost": len(work.record.disputed()),
             "out": out,
             "command": classify_command(work, CLASSES.with_name(out)),
         }
@@ -128,78 +164,98 @@ class LabelPage:
         """Return what is computed in the background, why it has failed, and the result of `classify`."""
         return self.background.state()
 
-    def classify(self) -> None:
+    def classify(self) -> dict[str, Any]:
         """Write the table of classes in the background."""
         self.background.classify()
+        return self._reply()
 
-    def improve(self) -> None:
+    def improve(self) -> dict[str, Any]:
         """Improve the encoder in the background, as the summary's ``improvement`` says, and then use it."""
         self.background.improve()
+        return self._reply()
 
-    def retry(self) -> None:
+    def cancel(self) -> dict[str, Any]:
+        """Stop improving the encoder."""
+        self.background.cancel()
+        return self._reply()
+
+    def retry(self) -> dict[str, Any]:
         """Repeat what has failed in the background."""
         self.background.retry()
+        return self._reply()
 
-    def next(self, only_random: bool = False) -> list[dict[str, str | None]]:
-        """Return a few images to label. Random ones have no suggestion."""
+    def images(self, ids: list[str]) -> list[dict[str, Any]]:
+        """Return these images as they are now, without those that are gone."""
+        return _named(self.work, ids)
+
+    def recent(self) -> list[dict[str, Any]]:
+        """Return the images that were answered last."""
+        return _named(self.work, self.editor.recent(RECENT))
+
+    def next(self, only_random: bool = False, skipped: bool = False) -> list[dict[str, Any]]:
+        """Return a few images to label, or those that were ``skipped``. Random ones have no suggestion."""
         work = self.work
         with self._one_thread():
-            offers = next_images(work, only_random)
-        return [
-            {"id": work.record.ids[row], "asked": asked, "suggestion": suggestion}
-            for row, asked, suggestion in offers
-        ]
+            found = offers.skipped_images(work) if skipped else offers.next_images(work, only_random)
+        return _described(work, {row: {"asked": asked, "suggestion": name} for row, asked, name in found})
 
-    def grid(self, wanted: Wanted) -> list[str]:
+    def grid(self, wanted: Wanted) -> list[dict[str, Any]]:
         """Return images that seem to be of one class. Nothing is saved."""
         work = self.work
+        row_of = work.record.row_of
+        refused = [row_of[name] for name in self.editor.refused(wanted.name) if name in row_of]
         with self._one_thread():
-            rows = likely_members(work, wanted.name, [_row(work, name) for name in wanted.refused], GRID)
-        return [work.record.ids[row] for row in rows]
+            rows = offers.likely_members(work, wanted.name, refused, GRID)
+        return _described(work, {row: {} for row in rows.tolist()})
 
     def members(self, wanted: Reviewed) -> dict[str, Any]:
-        """Return the next images of a class, the likeliest errors first. Nothing is saved."""
-        work, shown = self.work, set(wanted.shown)
+        """Return images of a class, the likeliest errors first. Nothing is saved."""
+        work = self.work
         with self._one_thread():
             members = offers.members(work, wanted.name, wanted.predicted)
-        ids = work.record.ids
-        rest = [member for member in members if ids[member.row] not in shown]
-        rest.sort(key=lambda member: ids[member.row] != wanted.first)
-        images = [
-            {"id": ids[row], "label": label, "asked": asked, "instead": instead}
-            for row, label, asked, instead in rest[: 2 * GRID]
-        ]
-        return {"total": len(members), "images": images, "more": len(rest) > len(images)}
+        members.sort(key=lambda member: work.record.ids[member.row] != wanted.first)
+        shown = {one.row: {"asked": one.asked, "instead": one.instead} for one in members[: wanted.count]}
+        return {"total": len(members), "images": _described(work, shown)}
 
-    def labels(self, changes: list[Change]) -> list[dict[str, Any]]:
+    def disputed(self) -> list[dict[str, Any]]:
+        """Return some images whose row an editor has changed too, each with the page's ``answer``."""
+        work = self.work
+        some = list(work.record.disputed().items())[:RECENT]
+        return _described(work, {row: {"answer": entry.label} for row, entry in some})
+
+    def labels(self, changes: list[Change]) -> dict[str, Any]:
         """Save answers, all or none. The reply comes once they are on the disk."""
         work = self.work
-        rows = {_row(work, change.id): change for change in changes}
-        entries = {row: Entry(change.label, change.asked) for row, change in rows.items()}
-        before = work.record.read().labels.entries()
-        try:
-            saved = work.record.save(entries, {row: change.before for row, change in rows.items()})
-        except Conflict as error:
-            raise HTTPException(409, str(error)) from error
-        return _written(work, saved, before)
+        for change in changes:
+            _row(work, change.id)
+        with _conflicts():
+            return self._reply(self.editor.answer(work, [Answer(**dict(change)) for change in changes]))
 
-    def rename(self, renaming: Renaming) -> list[dict[str, Any]]:
-        """Rename a class, or merge it into another. The reply is that of `labels`."""
-        work = self.work
-        before = work.record.read().labels.entries()
-        work.record.rename(renaming.old, renaming.new)
-        now = work.record.read().labels.entries()
-        return _written(work, {row: now[row] for row in before if before[row].label == renaming.old}, before)
+    def rename(self, renaming: Renaming) -> dict[str, Any]:
+        """Rename a class, or merge it into another. The reply has the ``name`` as it was saved."""
+        with _conflicts():
+            name = self.editor.rename(self.work, renaming.old, renaming.new)
+        return self._reply(f"“{renaming.old}” is “{name}” now.", name=name)
 
-    def lost(self, restore: bool) -> None:
-        """Write confirmed labels that the file has lost into it again, or forget them."""
-        if restore:
-            entries = self.work.record.read().labels.entries()
-            self.work.record.save(
-                self.work.record.disputed(), {row: one.label for row, one in entries.items()}
-            )
-        else:
-            self.work.record.keep_edits(self.work.record.disputed())
+    def undo(self, number: int) -> dict[str, Any]:
+        """Take back the edit that the state names as ``undo``. The reply has its first ``images``."""
+        return self._travel(number, back=True)
+
+    def redo(self, number: int) -> dict[str, Any]:
+        """Repeat the edit that the state names under ``redo``."""
+        return self._travel(number, back=False)
+
+    def settle(self, decision: Decision) -> dict[str, Any]:
+        """Decide about images that are `disputed`."""
+        with _conflicts():
+            self.editor.settle(self.work, decision.ids, decision.use_page)
+        return self._reply()
+
+    def restored(self, decision: Decision) -> dict[str, Any]:
+        """Decide about the answers that were put back after an editor had saved an older copy."""
+        with _conflicts():
+            self.editor.settle_restored(self.work, decision.use_page)
+        return self._reply()
 
     def image(
         self, id: str, side: Annotated[int, Query(ge=16, le=4096)] = 192, band: int = 0,
@@ -246,21 +302,35 @@ class LabelPage:
         return await run_in_threadpool(self._search, file)
 
     def duplicates(self, request: Request) -> list[dict[str, Any]]:
-        """Return the groups of copies. The reply comes once all images have a vector."""
+        """Return the groups of copies with their ``images``, once all images have a vector."""
         while not (work := self.work).is_complete:
             if request.app.state.ending() or not self.background.state()["busy"]:
                 raise UsageError("Not all images have been embedded.")
             time.sleep(PAUSE)
         with self._slow:
             collection = work.collection(work.pool)
-            if self._groups is None or self._groups[0] != collection.ids:
-                self._groups = collection.ids, groups_of(collection, workers=0)  # a server must not fork
-            return self._groups[1]
+            basis = collection.ids, work.watch.listing
+            if self._groups is None or self._groups[0] != basis:
+                self._groups = basis, groups_of(collection, workers=0)  # a server must not fork
+            groups = self._groups[1]
+        return [{**group, "images": _members_of(work, group)} for group in groups]
 
-    def refit(self) -> None:
-        """Solve the head again with the labels, in a new run, and use that from now on."""
-        with self._slow, DEVICE.for_request():
-            self.background.work = refitted(self.work)
+    def _reply(self, said: str = "", **more: Any) -> dict[str, Any]:
+        return {"said": said, "state": self.state(), **more}
+
+    def _travel(self, number: int, back: bool) -> dict[str, Any]:
+        work = self.work
+        with _conflicts():
+            edit, said = self.editor.travel(work, number, back)
+        known, row_of, shown = work.record.read(), work.record.row_of, dict[int, dict[str, Any]]()
+        for name in [name for name in edit.stamps if name in row_of][:GRID]:
+            answer = edit.entries[name][1] if name in edit.entries else Entry()
+            shown[row_of[name]] = {
+                "asked": CONFIRMED if answer.asked == CONFIRMED else offers.asked_as(known, row_of[name]),
+                "answer": answer.label,
+                "refuses": edit.refused.get(name),
+            }
+        return self._reply(said, images=_described(work, shown))
 
     def _search(self, file: io.BytesIO) -> list[dict[str, Any]]:
         work = self.work
@@ -279,6 +349,9 @@ class LabelPage:
         finally:
             torch.set_num_threads(self._threads)
 
+    def _in_place(self) -> None:
+        self.work.watch.check()
+
     def _same_table(self, x_table: Annotated[str, Header()] = "") -> None:
         """Refuse a tab that was opened for an earlier server, with other images or another file."""
         if x_table != self._table:
@@ -291,20 +364,25 @@ def _row(work: Labelling, name: str) -> int:
     return work.record.row_of[name]
 
 
-def _written(
-    work: Labelling, saved: Mapping[int, Entry], before: Mapping[int, Entry]
-) -> list[dict[str, Any]]:
-    """Describe saved labels. To save what each ``was`` takes it back."""
-    lots = work.record.read().lots
+def _described(work: Labelling, rows: Mapping[int, dict[str, Any]]) -> list[dict[str, Any]]:
+    """Describe images, each with some more entries. Those that cannot be shown any more are left out."""
+    labels, ids = work.record.read().labels, work.record.ids
+    names = (*labels.classes, "")
     return [
-        {
-            "id": work.record.ids[row],
-            "label": entry.label,
-            "random": bool(lots[row] < RESERVED),
-            "was": before.get(row, Entry())._asdict(),
-        }
-        for row, entry in saved.items()
+        {"id": ids[row], "stamp": stamp, "label": names[labels.index[row]], **more}
+        for row, more in rows.items()
+        if (stamp := work.stamp(row)) and row not in work.pool.unreadable
     ]
+
+
+def _named(work: Labelling, ids: list[str]) -> list[dict[str, Any]]:
+    return _described(work, {work.record.row_of[name]: {} for name in ids if name in work.record.row_of})
+
+
+def _members_of(work: Labelling, group: dict[str, Any]) -> list[dict[str, Any]]:
+    rows = map(work.record.row_of.__getitem__, group["ids"])
+    about = zip(rows, group["splits"], group["scores"], strict=True)
+    return _described(work, {row: {"split": split, "score": score} for row, split, score in about})
 
 
 def _queries(work: Labelling, pixels: Tensor) -> list[Tensor]:
@@ -321,7 +399,15 @@ def _matches(work: Labelling, queries: list[Tensor]) -> list[dict[str, Any]]:
         for at, cosine in pool.space.index.search(query, GRID):
             best[at] = max(cosine, best.get(at, -1.0))
     found = sorted(best.items(), key=lambda match: -match[1])[:GRID]
-    return [{"id": work.record.ids[pool.rows[at]], "similarity": round(cosine, 4)} for at, cosine in found]
+    return _described(work, {int(pool.rows[at]): {"similarity": round(cosine, 4)} for at, cosine in found})
+
+
+@contextmanager
+def _conflicts() -> Iterator[None]:
+    try:
+        yield
+    except Conflict as error:
+        raise HTTPException(409, str(error)) from error
 
 
 @contextmanager

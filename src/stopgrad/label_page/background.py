@@ -5,26 +5,25 @@ process.
 """
 
 import atexit
-import shutil
 import time
 from collections.abc import Callable
-from contextlib import ExitStack
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from threading import Event, Thread
 from typing import Any
 
 import torch
-from filelock import FileLock, Timeout
 
+from stopgrad._utils.locks import file_lock
 from stopgrad._utils.progress import note
 from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying.classify import classify
-from stopgrad.jobs.labelling._improvement import REFITTED
+from stopgrad.jobs.labelling._improvement import REFITTED, replace_run
 from stopgrad.jobs.labelling._new_run import NewRun
 from stopgrad.jobs.labelling._pool import Task
 from stopgrad.jobs.labelling.commands import out_for
-from stopgrad.jobs.labelling.improving import finetuning, improvement_of, refitted
+from stopgrad.jobs.labelling.improving import compared, discard, finetuning, improvement_of, refitting
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.jobs.tables import check_result
 from stopgrad.label_page.device_lock import DEVICE
@@ -43,8 +42,12 @@ POOLING = 0.08
 ADAPTING, EMBEDDING, IMPROVING = "Adapting the encoder", "Embedding the images", "Improving the encoder"
 
 
+class _Cancelled(Exception):
+    """The person has cancelled the improvement."""
+
+
 class Background:
-    """Keeps ``work`` growing, and replaces it when its run is finished.
+    """Keeps ``work`` growing, and replaces it when its run is finished or its folder changes.
 
     `classify` writes ``out``, or beside it if that is another table.
     """
@@ -53,7 +56,9 @@ class Background:
         self.work, self.out = work, out
         self.failure: str | None = None
         self.classified: dict[str, Any] | None = None
-        self.improved: str | None = None
+        self.improved: dict[str, Any] | None = None
+        self._classified_from: object = None
+        self._cancel = Event()
         self._stop, self._retry, self._classify, self._improve = Event(), Event(), Event(), Event()
         self._failed = self._classify
         self._job: Job | None = None
@@ -89,7 +94,12 @@ class Background:
             raise UsageError("Only a finished run can be improved, and only with its own folder of images.")
         self._two_classes()
         self.improved = None
+        self._cancel.clear()
         self._ask(self._improve)
+
+    def cancel(self) -> None:
+        """Stop improving the encoder, and delete what has been made."""
+        self._cancel.set()
 
     def _two_classes(self) -> KnownLabels:
         known = self.work.record.read()
@@ -127,28 +137,39 @@ class Background:
             "improved": self.improved,
         }
 
+    def is_outdated(self) -> bool:
+        """Whether the labels, the images or the run have changed since the table of classes was written."""
+        return self.classified is not None and self._classified_from != _basis(self.work)
+
     def _run(self) -> None:
         torch.get_num_threads()  # or its first use would take over the single thread of a request
         while not self._stop.is_set():
+            work = self.work
             try:
                 if not self._advance():
                     self._task = self._step = None
                     self._stop.wait(PAUSE)
             except Exception as error:
-                self._halted = True
-                self._report(error)
+                if self.work is not work or work.watch.look(at_once=True):  # the change may be the cause
+                    self._retry.set()
+                else:
+                    self._halted = True
+                    self._report(error)
 
     def _advance(self) -> bool:
         """Do the next piece of work; return whether there was any."""
-        if self._retry.is_set():
+        is_asked = not self._halted and (self._improve.is_set() or self._classify.is_set())
+        if self.work.watch.look(at_once=is_asked and self.work.supply.is_complete) or self._retry.is_set():
             self._retry.clear()
-            self._task, self._halted = "Finding the images", False
-            self._change_to(self.work.reopened)
+            self._task, self._step = "Finding the images", None
+            if self._halted:
+                self._halted, self.failure = False, None
+            self._reopen()
         elif self._halted:
             return False
         elif isinstance(new := self.work.encoder, NewRun):
             self._in_process(ADAPTING, new.adapt, meanwhile=self._embed)
-            self._change_to(self.work.reopened)
+            self._reopen()
         elif self._improve.is_set():
             self._improve_encoder()
         elif self._classify.is_set() and self.work.supply.is_complete:
@@ -157,13 +178,22 @@ class Background:
             return self._embed()
         return True
 
-    def _change_to(self, opened: Callable[[], Labelling]) -> None:
-        """Change to new vectors, once they give suggestions and figures."""
+    def _reopen(self) -> None:
+        watch = self.work.watch
+        work = self._prepared(self.work.reopened)
+        self.out = watch.followed(self.out)
+        self._change_to(work)
+
+    def _prepared(self, opened: Callable[[], Labelling]) -> Labelling:
+        """Open a labelling, and compute the vectors that its suggestions and figures need."""
         with DEVICE.for_background():
             work = opened()
         while not self._stop.is_set() and (task := _next_task(work)) is not None and task.urgent:
             self._work_on(task)
         self._renew_pool(work)
+        return work
+
+    def _change_to(self, work: Labelling) -> None:
         self.work = work
         self._version += 1
 
@@ -214,47 +244,68 @@ class Background:
 
     def _improve_encoder(self) -> None:
         self._task, self._step = IMPROVING, None
-        steps, before, says = improvement_of(self.work), self.work.folder, list[str]()
+        made = list[Path]()
         try:
-            if steps and steps.finetunes:
-                says.append(self._finetune())
-            if steps and steps.refits and self.work.folder == before:
-                self._change_to(partial(refitted, self.work))
-                says.append(REFITTED)
-            self.improved = " ".join([*says, f"Now using {self.work.folder}."])
-            if self.work.folder != before:
-                self.improved += f" {before} is unchanged."
+            self.improved = self._improved(made)
         except Exception as error:
-            self._task, self._failed = IMPROVING, self._improve
-            self._report(error)
+            for out in made:  # the next try has other labels, and begins anew
+                with suppress(UsageError):
+                    discard(self.work.watch.followed(out))
+            if isinstance(error, _Cancelled):
+                self.improved = {"says": f"Cancelled. {self.work.folder} is unchanged.", "runs": []}
+            else:
+                self._task, self._failed = IMPROVING, self._improve
+                self._report(error)
         self._improve.clear()
 
-    def _finetune(self) -> str:
-        """Train, and change to the network if it matches its teacher. Return the result in words."""
-        out, call = finetuning(self.work)
-        try:
-            is_better, says = self._in_process(IMPROVING, call, partial(self._embed, only_short=True))
-        except Exception:
-            shutil.rmtree(out, ignore_errors=True)  # the next try has other labels, and begins anew
-            raise
-        if is_better:
-            self._change_to(partial(self.work.with_run, out))
-        return str(says)
+    def _improved(self, made: list[Path]) -> dict[str, Any]:
+        """Make a better run and change to it. Each folder is added to ``made`` before it is written."""
+        steps, says, is_better = improvement_of(self.work), list[str](), False
+        if steps and steps.finetunes:
+            is_better, headline = self._make(*finetuning(self.work), made)
+            says.append(headline)
+        if steps and steps.refits and not is_better:
+            self._make(*refitting(self.work), made)
+            says.append(REFITTED)
+            is_better = True
+        before = self.work
+        if not is_better:
+            return {"says": " ".join([*says, f"Still using {before.folder}."]), "runs": []}
+        after = self._prepared(partial(before.with_run, made[-1]))
+        runs = [] if _known(before) is None else compared(before, after)
+        self._unless_cancelled()
+        replace_run(before.folder, after.folder)
+        self._change_to(after)
+        note(f"going on with {after.folder}, which has replaced {before.folder}")
+        return {"says": " ".join([*says, f"Now using {after.folder}."]), "runs": runs}
+
+    def _make(self, out: Path, call: Callable[[], Any], made: list[Path]) -> Any:
+        def meanwhile() -> bool:
+            self._unless_cancelled()
+            return self._embed(only_short=True)
+
+        self._unless_cancelled()
+        made.append(out)
+        if not self.work.inputs.has_objects:
+            return self._in_process(IMPROVING, call, meanwhile)
+        with DEVICE.for_background():
+            return call()
+
+    def _unless_cancelled(self) -> None:
+        if self._cancel.is_set() or self._stop.is_set():
+            raise _Cancelled
 
     def _write_classes(self) -> None:
         """Wait for other pages in this folder, which could choose the same free name, and then write."""
-        with ExitStack() as stack:
-            try:
-                stack.enter_context(FileLock(self.out.with_name(f".{self.out.name}.lock"), timeout=PAUSE))
-            except Timeout:
+        with file_lock(self.out.with_name(f".{self.out.name}.lock"), seconds=PAUSE) as is_ours:
+            if is_ours:
+                self._write_to(out_for(self.work, self.out))
+            else:
                 self._task, self._step = "Waiting for the table of another page", None
-                return
-            except (NotImplementedError, OSError):  # no locks here, or `check_result` will say what is wrong
-                pass
-            self._write_to(out_for(self.work, self.out))
 
     def _write_to(self, out: Path) -> None:
         work, title, asked_for = self.work, f"Writing {out.name}", self._asked_for
+        basis = _basis(work)
         given, self._task, self._step = work.inputs, title, None
         call = partial(_classified, given.run, out, given.data, labels=work.table, device=given.device)
         try:
@@ -272,9 +323,9 @@ class Background:
         if out != self.out and self.out.is_file():
             result["notes"].append(f"{self.out.name} was left as it is; the new classes are in {out.name}")
         if self._asked_for is asked_for:  # or else the button was pressed again, for other labels
-            self.classified = result
+            self._classified_from, self.classified = basis, result
             self._classify.clear()
-        work.supply.refresh()
+        self.work.supply.refresh()
         self._pool_is_old = self._space_is_old = True
 
     def _in_process(self, title: str, call: Callable[[], Any], meanwhile: Callable[[], bool]) -> Any:
@@ -282,7 +333,10 @@ class Background:
         self._job = job = Job(call)
         try:
             while not job.has_ended and not self._stop.is_set():
-                if not meanwhile():
+                self.work.watch.check()  # or the process would create the old folder again
+                if self.work.watch.look():
+                    self._reopen()
+                elif not meanwhile():
                     self._stop.wait(PAUSE)
         finally:
             job.stop()
@@ -300,6 +354,13 @@ def _known(work: Labelling) -> KnownLabels | None:
         return work.record.read()
     except UsageError:  # the page says what is wrong with the table, and the user mends it
         return None
+
+
+def _basis(work: Labelling) -> object:
+    """Return what a table of classes depends on."""
+    known = _known(work)
+    labels = known and (known.labels.classes, known.labels.index.tobytes())
+    return work.folder.name, work.watch.listing, labels
 
 
 def _next_task(work: Labelling) -> Task | None:

@@ -1,6 +1,8 @@
 """Make a better run from the labels so far."""
 
+import glob
 import itertools
+import shutil
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -10,6 +12,7 @@ from stopgrad import jobs
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.labelling._improvement import Improvement, finetuned
+from stopgrad.jobs.labelling.figures import assess
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.labels.objects.arrays import LabelsLike
 
@@ -22,18 +25,14 @@ def improvement_of(work: Labelling) -> Improvement | None:
     return Improvement.of(source.loaded.learner is None, len(work.record.ids), work.inputs.has_objects)
 
 
-def can_refit(work: Labelling) -> bool:
-    """Return whether these are the images of a finished run of `adapt`."""
-    return (steps := improvement_of(work)) is not None and steps.refits
+def refitting(work: Labelling) -> tuple[Path, Callable[[], None]]:
+    """Return a free folder, and a call of `refit` that writes it. Another process can make it."""
+    out, (table, data) = next_run(work.folder, "refit"), _for_new_run(work)
+    return out, partial(_refit, work.source.run, table, out, data, work.source.loaded.embedder.device.type)
 
 
-def refitted(work: Labelling) -> Labelling:
-    """Solve the head again in a new run, and continue with that. It never sees the random sample."""
-    source = work.source
-    out = next_run(source.loaded.folder.path, "refit")
-    table, data = _for_new_run(work)
-    jobs.refit(source.run, table, out, data, device=source.loaded.embedder.device.type, quiet=True)
-    return work.with_run(out)
+def _refit(run: Path, labels: LabelsLike, out: Path, data: dict[str, Any], device: str) -> None:
+    jobs.refit(run, labels, out, data, device=device, quiet=True)
 
 
 def finetuning(work: Labelling) -> tuple[Path, Callable[[], tuple[bool, str]]]:
@@ -42,12 +41,27 @@ def finetuning(work: Labelling) -> tuple[Path, Callable[[], tuple[bool, str]]]:
     return out, partial(finetuned, work.folder, table, out, data, work.source.loaded.embedder.device.type)
 
 
+def discard(out: Path) -> None:
+    """Delete a new run, and the hidden folders that its job has begun beside it."""
+    for folder in (out, *out.parent.glob(f".{glob.escape(out.name)}-*")):
+        shutil.rmtree(folder, ignore_errors=True)
+
+
+def compared(before: Labelling, after: Labelling) -> list[dict[str, Any]]:
+    """Return for two runs the accuracy with today's labels, and the random images that they get right."""
+    rows = []
+    for work in (before, after):
+        figures = assess(work)
+        accuracy = figures["accuracy"]
+        right = accuracy and f"{round(accuracy['value'] * accuracy['images'])} of {accuracy['images']}"
+        rows.append({"run": str(work.folder), "accuracy": figures["headline"], "right": right})
+    return rows
+
+
 def _for_new_run(work: Labelling) -> tuple[LabelsLike, dict[str, Any]]:
     """Return the labels and the images, as arguments of the command that makes a new run."""
-    given = "none" if work.inputs.labels is None else work.inputs.labels
-    table = next((str(table) for table in reversed(work.record.tables) if table.exists()), given)
     given_settings = {name: value for name, value in work.inputs.data.items() if name != "labels"}
-    return table, {**given_settings, "name": work.source.settings.name, "dir": work.source.settings.dir}
+    return work.table, {**given_settings, "name": work.source.settings.name, "dir": work.source.settings.dir}
 
 
 def next_run(run: Path, kind: str) -> Path:

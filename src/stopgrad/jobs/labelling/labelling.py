@@ -1,11 +1,18 @@
 """A folder that is being labelled: its images, its labels, and the vectors so far."""
 
+import os
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
+from stopgrad._utils.paths import is_url
 from stopgrad._utils.progress import phase
 from stopgrad.classifiers import trust
 from stopgrad.classifiers.sample import RandomSample
+from stopgrad.data.files.storage import in_bucket
+from stopgrad.data.finding.data_names import folder_of
+from stopgrad.data.settings import NONE
+from stopgrad.data.skipped import Skipped
 from stopgrad.data.sources import listed_once
 from stopgrad.errors import UsageError
 from stopgrad.jobs import earlier
@@ -14,9 +21,9 @@ from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling import _preview as preview
 from stopgrad.jobs.labelling._cascade import preview_of
 from stopgrad.jobs.labelling._first_look import MOST, FirstLook
-from stopgrad.jobs.labelling._improvement import replace_run
 from stopgrad.jobs.labelling._new_run import NewRun
 from stopgrad.jobs.labelling._pool import FIRST, Pool, Supply, Task
+from stopgrad.jobs.labelling._watch import FolderWatch
 from stopgrad.labels.objects.arrays import LabelsLike
 from stopgrad.labels.record.known import KnownLabels
 from stopgrad.labels.record.record import Record
@@ -30,11 +37,16 @@ class Labelling:
         encoder: the run with the images, or the `NewRun` that is still being adapted.
         supply: computes the vectors.
         pool: the vectors so far. It is replaced as more are computed.
+        watch: tells when the images have to be found again.
     """
 
     def __init__(self, inputs: Inputs, record: Record, encoder: ImageSource | NewRun) -> None:
         self.inputs, self.record, self.encoder = inputs, record, encoder
         record.read()  # a wrong table is reported before any long work
+        images = folder_of(record.settings)
+        self.watch = FolderWatch(
+            images if isinstance(images, Path) else None, [self.folder, record.path.parent]
+        )
         if isinstance(encoder, ImageSource):
             self.supply = Supply.of(encoder)
         else:
@@ -65,16 +77,32 @@ class Labelling:
         return work
 
     def reopened(self) -> "Labelling":
-        """Find the images again, and use the run if it has been finished meanwhile."""
-        if isinstance(self.encoder, NewRun):
-            return self.of_new_run(self.encoder, self.table)
-        return self.open(replace(self.inputs.with_run(self.inputs.run), labels=self.table))
+        """Find the images again, wherever the project is now. Use the run if it has been finished."""
+        follow, run = self.watch.followed, self.watch.followed(self.inputs.run)
+        labels: LabelsLike = follow(self.record.path)
+        if not follow(self.record.path).exists():
+            labels = self._followed(self.inputs.labels)
+        if isinstance(new := self.encoder, NewRun):
+            data = {**new.changes["data"], "name": self._followed(new.changes["data"]["name"])}
+            return self.of_new_run(replace(new, out=run, changes=new.changes | {"data": data}), labels)
+        data, images = dict(self.inputs.data), folder_of(self.record.settings)
+        if "name" in data:
+            data["name"] = self._followed(data["name"])
+        elif isinstance(images, Path) and follow(images).name != images.name:
+            data["name"] = follow(images)  # a run finds its images only under their old name
+        return self.open(replace(self.inputs.with_run(run), data=data, labels=labels))
+
+    def _followed(self, argument: Any) -> Any:
+        is_path = isinstance(argument, str | Path) and argument != NONE and not is_url(argument)
+        if is_path and (now := self.watch.followed(Path(argument))) != Path(argument):
+            return str(now)
+        return argument
 
     def with_run(self, run: Path) -> "Labelling":
         """Go on with the same images and table, and the encoder of a run that was made from this one."""
         source = replace(self.source, inputs=self.inputs.with_run(run))
         work = Labelling(source.inputs, self.record.with_run(source.loaded), source)
-        replace_run(self.folder, run)
+        work.watch.listing = self.watch.listing  # the images were not found again
         return work
 
     @property
@@ -104,6 +132,22 @@ class Labelling:
         ids = [self.record.ids[row] for row in pool.rows]
         vectors = pool.vectors if pool.cheap is None else pool.cheap.vectors
         return EmbeddedImages(self.source, ids, vectors, pool.rows, {})
+
+    def stamp(self, row: int) -> str:
+        """Return a text that changes with an image's file; "" if that is gone."""
+        part = self.record.images.part
+        if (path := part.store.path(part.row(row))) is None or in_bucket(path):
+            return "-"
+        try:
+            status = os.stat(path)
+        except OSError:
+            return ""
+        return f"{status.st_size}-{status.st_mtime_ns}"
+
+    def skipped(self) -> list[Skipped]:
+        """Return the files that are left out, as far as they have been read."""
+        unreadable = sorted(self.pool.unreadable.items())
+        return [*self.record.images.skipped, *(Skipped(self.record.ids[row], why) for row, why in unreadable)]
 
     def next_task(self, known: KnownLabels) -> Task | None:
         """Return what to compute first. Last come the full vectors that the accuracy depends on."""

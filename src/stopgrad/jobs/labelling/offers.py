@@ -6,11 +6,12 @@ from typing import NamedTuple
 import numpy as np
 
 from stopgrad.classifiers import choice
-from stopgrad.classifiers.labels import CONFIRMED, Ints
+from stopgrad.classifiers.labels import CHOSEN, CONFIRMED, RANDOM, RESERVED, SKIPPED, Ints
 from stopgrad.classifiers.sample import RandomSample
 from stopgrad.jobs.labelling import _preview as preview
 from stopgrad.jobs.labelling._pool import drawable
 from stopgrad.jobs.labelling.labelling import Labelling
+from stopgrad.labels.record.known import KnownLabels
 from stopgrad.stored.run import Run
 
 
@@ -30,6 +31,18 @@ def next_images(work: Labelling, only_random: bool = False) -> list[choice.Offer
     chosen = [] if only_random else choice.chosen_round(pool.space, inside.labels, inside.lots)
     chosen = [offer._replace(row=int(pool.rows[offer.row])) for offer in chosen]
     return choice.with_random(chosen, known.labels, drawable(known, pool.unreadable))
+
+
+def skipped_images(work: Labelling) -> list[choice.Offer]:
+    """Return the images that the person has skipped."""
+    known = work.record.read()
+    rows = np.flatnonzero(~known.labels.known & (known.labels.asked == SKIPPED)).tolist()
+    return [choice.Offer(row, asked_as(known, row)) for row in rows]
+
+
+def asked_as(known: KnownLabels, row: int) -> str:
+    """Return how the answer counts for an image that is shown alone, and without a suggestion."""
+    return RANDOM if known.lots[row] < RESERVED else CHOSEN
 
 
 def likely_members(work: Labelling, name: str, refused: Sequence[int], count: int) -> Ints:

@@ -1,67 +1,104 @@
 // Confirm the suggestions for one class at once.
-import { make, say } from "../page.js";
-import { button, tickable } from "./images.js";
+import { make } from "../page.js";
+import { button, drawChoice, loaded, redraw, tickable, tickedIn } from "./elements.js";
+import { store } from "./store.js";
+import { Sight, View } from "./view.js";
 
-export class Grid {
-  refused = new Map(); // class -> the images that the user has unticked
+/** The images that were unticked in a class. They outlast a reload, unless the browser keeps nothing. */
+function unticked(name, ids) {
+  const key = `unticked ${store.table} ${name}`;
+  try {
+    if (ids) sessionStorage.setItem(key, JSON.stringify(ids));
+    return JSON.parse(sessionStorage.getItem(key)) ?? [];
+  } catch {
+    return [];
+  }
+}
 
-  constructor(root, labels, act) {
-    this.labels = labels;
-    this.heading = make("h1", { textContent: "Many at once", tabIndex: -1 });
-    this.about = make("p", { className: "note" });
-    this.name = make("select", { onchange: () => act(() => this.load()) });
-    this.tiles = make("div", { className: "tiles", onchange: () => this.count() });
-    this.words = make("span", { textContent: "Confirm" });
-    this.confirm = button(this.words, "Enter", () => act(() => this.save()), { className: "main" });
-    const undo = button("Undo", "U", () => act(() => this.undo()));
-    const tools = make("div", { className: "buttons" }, make("label", {}, "Class ", this.name), this.confirm, undo);
-    root.append(this.heading, this.about, tools, this.tiles);
+export class Grid extends View {
+  shown = { images: [] }; // with their class
+  sight = new Sight(600, 0.9);
+
+  constructor(query) {
+    super(query);
+    this.name = make("select");
+    this.name.onchange = () => {
+      this.remember({ name: this.name.value });
+      this.load();
+    };
+    this.tiles = make("div", { className: "tiles", onchange: () => this.ticksChanged() });
+    this.words = make("span");
+    this.confirm = button(this.words, "Enter", () => this.save(), { className: "main" });
+    this.element.append(make("div", { className: "buttons" }, make("label", {}, "Class ", this.name), this.confirm), this.tiles);
   }
 
-  keys() {
-    return { enter: () => this.save(), u: () => this.undo() };
+  get wanted() {
+    return store.classes.find((one) => one === this.query.get("name")) ?? store.classes[0];
   }
 
-  ids(selector) {
-    return [...this.tiles.querySelectorAll(`input${selector}`)].map(({ value }) => value);
-  }
-
-  async load() {
-    const { names, state } = this.labels, name = this.name.value || names[0];
-    const refused = this.refused.get(name) ?? [];
-    const ids = names.length > 1 ? await this.labels.post("grid", { name, refused }) : [];
-    const tiles = ids.map((id) => tickable(id, true, state));
-    await Promise.all(tiles.map((one) => one.querySelector("img").decode().catch(() => { one.querySelector("input").checked = false; })));
-    this.shown = name;
-    this.name.replaceChildren(...names.map((one) => new Option(one, one, false, one === name)));
-    this.tiles.replaceChildren(...tiles);
-    this.heading.textContent = ids.length ? `Are these all “${name}”?` : "No suggestions";
-    this.about.textContent = ids.length
-      ? "Untick those that are not. The least certain come last. Nothing is saved until you confirm."
-      : names.length > 1 ? "Choose another class." : "First label images of two classes, one by one.";
-    this.confirm.disabled = !ids.length;
-    this.count();
-  }
-
-  count() {
-    this.words.textContent = `Confirm ${this.ids(":checked").length}`;
-  }
-
-  async save() {
-    const ticked = this.ids(":checked"), label = this.shown;
-    this.refused.set(label, [...this.refused.get(label) ?? [], ...this.ids(":not(:checked)")]);
-    try {
-      if (ticked.length) await this.labels.save(ticked.map((id) => ({ id, label, asked: "confirmed" })));
-    } catch (error) {
-      if (error.status === 409) await this.load();
-      throw error;
+  async fetch() {
+    const name = this.wanted;
+    if (store.classes.length < 2) return undefined;
+    let images = (await store.current(store.grids.get(name) ?? [])).filter(({ label }) => !label);
+    if (!images.length) {
+      const earlier = unticked(name);
+      images = (await store.post("grid", { name })).map((one) => ({ ...one, refuses: earlier.includes(one.id) }));
     }
-    say(`${ticked.length} saved`);
-    await this.load();
+    const tiles = images.map((one) => tickable(one, !one.refuses));
+    const readable = await Promise.all(tiles.map((one) => loaded(one.querySelector("img"))));
+    return { name, images: images.filter((_, at) => readable[at]), tiles: tiles.filter((_, at) => readable[at]) };
   }
 
-  async undo() {
-    say(`${(await this.labels.undo()).length} taken back`);
-    await this.load();
+  show({ name, images = [], tiles = [] } = {}) {
+    const content = (shown) => JSON.stringify([shown.name, shown.images.map(({ id, stamp }) => [id, stamp])]);
+    if (content({ name, images }) !== content(this.shown)) {
+      this.tiles.replaceChildren(...tiles);
+      this.sight.watch([...this.tiles.querySelectorAll("img")]);
+    }
+    this.shown = { name, images };
+    if (name) this.ticksChanged();
+  }
+
+  ticksChanged() {
+    const ticked = tickedIn(this.tiles), { name, images } = this.shown;
+    for (const one of images) one.refuses = !ticked.has(one.id);
+    store.grids.set(name, images);
+    unticked(name, images.filter(({ refuses }) => refuses).map(({ id }) => id));
+    this.draw();
+  }
+
+  changedOutside({ labels }) {
+    if (labels || !this.shown.images.length) this.load();
+  }
+
+  travelled({ name }) {
+    if (name) {
+      this.remember({ name });
+      this.shown = { images: [] };
+    }
+    this.load();
+  }
+
+  save() {
+    const { name, images } = this.shown;
+    if (!images.length || !this.mayAnswer()) return;
+    const confirmed = { label: name, asked: "confirmed", is_typed: false };
+    store.answer(images.map((one) => [one, one.refuses ? { refuses: name } : confirmed]), () => {
+      store.grids.delete(name);
+      this.load();
+    });
+  }
+
+  draw() {
+    const { name, images } = this.shown, ticked = images.filter(({ refuses }) => !refuses).length;
+    const heading = images.length ? `Are these all “${name}”?` : this.isLoading ? "Many at once" : "No suggestions";
+    let about = store.classes.length > 1 ? "Choose another class." : "First label images of two classes, one by one.";
+    if (images.length || this.isLoading) about = "Untick those that are not. The least certain come last. Nothing is saved until you confirm.";
+    const words = this.sight.hidden ? "Show the rest" : `Confirm ${ticked}`;
+    for (const [element, text] of [[this.heading, heading], [this.about, about], [this.words, words]]) redraw(element, text, () => [text]);
+    drawChoice(this.name, this.wanted);
+    this.confirm.disabled = !images.length;
+    this.confirm.classList.toggle("waiting", this.isBusy);
+    this.tiles.inert = store.isChanging;
   }
 }

@@ -1,21 +1,48 @@
-// The part "Label": its tabs, its keys, and the summary beside them.
+// The part "Label": its views, the history that they share, and the summary beside them.
 import { make, ROOT } from "../page.js";
+import { button } from "./elements.js";
 import { Grid } from "./grid.js";
-import { Labels } from "./labels.js";
+import { listenToKeys } from "./keys.js";
 import { Progress } from "./progress.js";
+import { Questions } from "./questions.js";
 import { Review } from "./review.js";
 import { Duplicates, Search } from "./similar.js";
 import { Single } from "./single.js";
+import { store } from "./store.js";
 import { Summary } from "./summary.js";
 
-const TABS = [
+const VIEWS = [
   ["", "One by one", Single],
   ["grid", "Many at once", Grid],
   ["review", "Review", Review],
   ["search", "Search", Search],
   ["duplicates", "Duplicates", Duplicates],
 ];
-const labels = new Labels(); // outlives a tab, so that undo does
+
+function write(element, text) {
+  if (element.textContent !== text) element.textContent = text; // or a screen reader would repeat it
+}
+
+/** The buttons for undo and redo, and the line that says what has happened last. */
+class History {
+  constructor() {
+    this.words = make("span");
+    this.undo = button(this.words, "Control+Z", () => store.travel("undo"));
+    this.redo = button("Redo", "Control+Y", () => store.travel("redo"));
+    this.said = make("p", { className: "note", role: "status" });
+    this.element = make("div", { className: "history" }, this.said, this.undo, this.redo);
+  }
+
+  draw() {
+    const { undo, redo } = store.state;
+    write(this.words, undo ? `Undo ${undo.words}` : "Undo");
+    write(this.said, store.said);
+    this.undo.title = this.words.textContent;
+    this.redo.title = redo ? `Redo ${redo.words}` : "";
+    this.undo.disabled = !undo;
+    this.redo.disabled = !redo;
+  }
+}
 
 export class Label {
   constructor(root) {
@@ -24,58 +51,37 @@ export class Label {
   }
 
   async enter(item, query) {
-    const [here, title, Tab] = TABS.find(([path]) => path === item) ?? TABS[0];
+    const [here, title, Shown] = VIEWS.find(([path]) => path === item) ?? VIEWS[0];
+    const { root, left: { signal } } = this;
     document.title = `${title} · stopgrad`;
-    await labels.refresh();
-    const { signal } = this.left;
+    await store.look();
     if (signal.aborted) return;
-    const links = TABS.map(([path, textContent]) => make("a", {
+    store.error = "";
+    const links = VIEWS.map(([path, textContent]) => make("a", {
       href: path ? `${ROOT}label/${path}` : `${ROOT}label`, textContent, ...(path === here && { "aria-current": "page" }),
     }));
-    this.fault = make("p", { className: "wrong", role: "alert" });
-    const work = make("section"), act = (action) => this.act(action);
-    const tab = new Tab(work, labels, act), summary = new Summary(labels, act, () => tab.load());
-    const progress = new Progress(labels, act, (now, before) => {
-      summary.drawWork(now);
-      if (now.version === before?.version) return;
-      labels.refreshSoon().then(() => tab.grown?.());
-    });
-    summary.element.prepend(progress.element);
-    this.root.append(
-      make("nav", { className: "tabs", "aria-label": "Tasks" }, ...links), this.fault,
-      make("div", { className: "labelling" }, work, summary.element),
+    const view = new Shown(query), past = new History(), beside = [new Questions(), new Progress(), new Summary()];
+    const fault = make("p", { className: "wrong", role: "alert" });
+    root.className = "label";
+    root.append(
+      make("nav", { className: "tabs", "aria-label": "Tasks" }, ...links), fault,
+      make(
+        "div", { className: "labelling" }, make("div", {}, past.element, view.element),
+        make("section", { className: "summary", ariaLabel: "Summary" }, ...beside.map(({ element }) => element)),
+      ),
     );
-    labels.addEventListener("change", () => { summary.draw(); tab.drawClasses?.(); }, { signal });
-    labels.addEventListener("fault", ({ detail }) => { this.fault.textContent = detail; }, { signal });
-    addEventListener("focus", () => labels.refreshSoon(), { signal });
-    addEventListener("keydown", (event) => this.pressed(event, tab), { signal });
-    summary.draw();
-    await act(() => tab.load(query));
-    progress.follow(signal);
-  }
-
-  /** Does one thing at a time: a key that comes too early must not label an image that nobody has seen. */
-  async act(action) {
-    if (this.root.ariaBusy === "true") return;
-    this.root.ariaBusy = "true";
-    this.fault.textContent = "";
-    try {
-      await action();
-    } catch (error) {
-      this.fault.textContent = error.message;
-    }
-    this.root.ariaBusy = "false";
-  }
-
-  pressed(event, tab) {
-    const { key, target } = event;
-    if (event.repeat || event.ctrlKey || event.metaKey || event.altKey) return;
-    if (document.querySelector("dialog[open]") || target.matches("input[type=text], select")) return;
-    if (key === "Enter" && target.matches("button, a, summary")) return;
-    const action = tab.keys?.()[key.toLowerCase()];
-    if (!action) return;
-    event.preventDefault();
-    this.act(action);
+    store.addEventListener("change", () => {
+      write(fault, store.silence || store.state.fault || store.error);
+      for (const part of [view, past, ...beside]) part.draw();
+      root.ariaBusy = view.isBusy;
+    }, { signal });
+    store.addEventListener("outside", ({ detail }) => view.changedOutside(detail), { signal });
+    store.addEventListener("travel", ({ detail }) => view.travelled(detail), { signal });
+    signal.addEventListener("abort", () => view.leave());
+    addEventListener("focus", () => store.look(), { signal });
+    listenToKeys(root, signal);
+    view.load();
+    store.follow(signal);
   }
 
   leave() {

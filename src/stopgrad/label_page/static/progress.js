@@ -1,9 +1,7 @@
 // What the server is computing in the background, and whether that has failed.
-import { ask, make } from "../page.js";
-import { button } from "./images.js";
-import { address, number, SILENT } from "./labels.js";
-
-const EVERY = 1000; // ms between two requests
+import { make } from "../page.js";
+import { button, number, redraw } from "./elements.js";
+import { store } from "./store.js";
 
 function timeLeft(seconds) {
   if (!seconds) return "";
@@ -11,38 +9,20 @@ function timeLeft(seconds) {
 }
 
 export class Progress {
-  /** `tell` gets each new state, and the one before it. */
-  constructor(labels, act, tell) {
-    this.tell = tell;
+  constructor() {
     this.bar = make("progress", { ariaLabel: "Work in the background" });
     this.words = make("span");
     this.working = make("p", { className: "note working", hidden: true }, this.bar, this.words);
     this.reason = make("span", { className: "wrong" });
-    this.retry = button("Try again", "", () => act(() => labels.post("retry")));
-    this.failed = make("p", { role: "alert", hidden: true }, this.reason, " ", this.retry);
+    this.failed = make("p", { role: "alert", hidden: true }, this.reason, " ", button("Try again", "", () => store.change("retry")));
     this.element = make("div", {}, this.failed, this.working);
   }
 
-  async follow(signal) {
-    let before;
-    while (!signal.aborted) {
-      let failure = SILENT;
-      const now = await ask(address("progress")).catch((error) => {
-        if (error.status === 403) failure = error.message; // a new server has a new token
-      });
-      if (signal.aborted) return;
-      this.draw(now ?? { failure });
-      this.retry.hidden = !now;
-      if (now) this.tell(now, before);
-      before = now;
-      await new Promise((resolve) => { setTimeout(resolve, EVERY); });
-    }
-  }
-
-  draw({ task, step, failure, ready, images }) {
+  draw() {
+    const { task, step, failure, ready, images } = store.state;
     this.failed.hidden = !failure;
-    if (this.reason.textContent !== (failure ?? "")) this.reason.textContent = failure;
-    this.working.hidden = !task;
+    redraw(this.reason, failure, () => [failure ?? ""]);
+    this.working.hidden = !task || Boolean(store.silence);
     if (!task) return;
     if (step?.total) this.bar.value = step.done / step.total;
     else this.bar.removeAttribute("value");

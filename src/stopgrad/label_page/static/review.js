@@ -1,7 +1,10 @@
 // Look through the images of a class, correct labels, and rename or merge classes.
-import { make, say } from "../page.js";
-import { button, tickable } from "./images.js";
-import { number } from "./labels.js";
+import { make } from "../page.js";
+import { button, drawChoice, drawNames, number, redraw, tickable, tickedIn } from "./elements.js";
+import { store } from "./store.js";
+import { View } from "./view.js";
+
+const PAGE = 48; // images that are added at a time
 
 /** A line with a field for the name of a class, and its button. */
 function nameForm(words, submit) {
@@ -16,108 +19,112 @@ function nameForm(words, submit) {
   return { form, field, action };
 }
 
-export class Review {
-  images = []; // those that are shown
+export class Review extends View {
+  shown = { images: [] }; // with their class; each change is about these, whatever is being loaded
+  count = PAGE;
 
-  constructor(root, labels, act) {
-    this.labels = labels;
-    const onchange = () => act(() => this.load());
-    this.heading = make("h1", { textContent: "Review", tabIndex: -1 });
-    this.about = make("p", { className: "note" });
-    this.name = make("select", { onchange });
-    this.which = make("select", { onchange }, new Option("your labels", false), new Option("predictions", true));
-    this.known = make("datalist", { id: "classes" });
-    this.tiles = make("div", { className: "tiles review", onchange: () => this.drawButtons() });
-    this.more = button("Show more", "", () => act(() => this.extend()), { hidden: true });
-    this.renaming = nameForm("New name of the class", (name) => act(() => this.rename(name)));
-    this.renaming.field.oninput = () => this.drawButtons();
-    this.moving = nameForm("Class of the ticked images", (name) => act(() => this.relabel(name)));
-    this.remove = button("Remove their labels", "", () => act(() => this.relabel("")));
+  constructor(query) {
+    super(query);
+    this.name = make("select", { onchange: () => this.choose({ name: this.name.value }) });
+    this.which = make("select", {}, new Option("your labels", ""), new Option("predictions", "true"));
+    this.which.value = query.has("predicted") ? "true" : "";
+    this.which.onchange = () => this.choose({ predicted: this.which.value });
+    this.names = make("datalist", { id: "classes" });
+    this.tiles = make("div", { className: "tiles review", onchange: () => this.draw() });
+    this.more = button("Show more", "", () => {
+      this.count += PAGE;
+      this.load();
+    });
+    this.renaming = nameForm("New name of the class", (name) => this.rename(name));
+    this.renaming.field.oninput = () => this.draw();
+    this.moving = nameForm("Class of the ticked images", (name) => this.relabel(name));
+    this.remove = button("Remove their labels", "", () => this.relabel(""));
     this.moving.form.append(this.remove);
     this.moving.form.classList.add("sticky");
-    const choices = make(
-      "div", { className: "buttons" }, make("label", {}, "Class ", this.name), make("label", {}, "Show ", this.which),
-      button("Undo", "U", () => act(() => this.undo())),
-    );
-    root.append(this.heading, this.about, choices, this.renaming.form, this.moving.form, this.known, this.tiles, this.more);
+    this.moving.field.className = "takes-letters";
+    const choices = make("div", { className: "buttons" }, make("label", {}, "Class ", this.name), make("label", {}, "Show ", this.which));
+    this.element.append(choices, this.renaming.form, this.moving.form, this.names, this.tiles, this.more);
   }
 
-  keys() {
-    return { u: () => this.undo() };
-  }
-
-  get predicted() {
-    return this.which.value === "true";
+  get wanted() {
+    return store.classes.find((one) => one === this.query.get("name")) ?? store.classes[0];
   }
 
   get ticked() {
-    const ids = new Set([...this.tiles.querySelectorAll("input:checked")].map(({ value }) => value));
-    return this.images.filter(({ id }) => ids.has(id));
+    const ids = tickedIn(this.tiles);
+    return this.shown.images.filter(({ id }) => ids.has(id));
   }
 
-  async load(query) {
-    const { names } = this.labels, wanted = query?.get("name") ?? this.name.value;
-    const name = names.includes(wanted) ? wanted : names[0];
-    this.name.replaceChildren(...names.map((one) => new Option(one, one, false, one === name)));
-    this.known.replaceChildren(...names.map((one) => new Option(one)));
-    this.images = [];
-    this.tiles.replaceChildren();
-    if (name) await this.extend(query?.get("id"));
-    else this.about.textContent = "No image has a label yet.";
-    this.drawButtons();
+  /** Shows other images, none of them ticked. */
+  choose(changes) {
+    this.remember({ ...changes, id: "" });
+    this.count = PAGE;
+    this.show();
+    this.load();
   }
 
-  /** Shows the next images. The image `first` comes before them, and is ticked. */
-  async extend(first) {
-    const name = this.name.value, { predicted } = this;
-    const found = await this.labels.post("members", { name, predicted, first, shown: this.images.map(({ id }) => id) });
-    this.images.push(...found.images);
-    for (const { id, instead } of found.images) {
-      const tile = tickable(id, id === first, this.labels.state);
-      if (instead) tile.append(make("figcaption", { textContent: `Perhaps ${instead}?` }));
-      this.tiles.append(tile);
-    }
-    this.more.hidden = !found.more;
-    this.heading.textContent = `${number(found.total)} ${predicted ? "predicted" : "labelled"} as “${name}”`;
-    this.about.textContent = `Tick those that are wrong. The ${predicted ? "least certain" : "most doubtful"} come first.`;
-    if (!predicted) this.about.append(" Random images come last, unsorted and without hints, so check them all.");
-    if (predicted && !this.labels.state.complete) this.about.append(" Not all images have a prediction yet.");
+  async fetch() {
+    const wanted = { name: this.wanted, predicted: this.query.has("predicted") };
+    if (!wanted.name) return undefined;
+    return { ...wanted, ...await store.post("members", { ...wanted, count: this.count, first: this.query.get("id") }) };
   }
 
-  drawButtons() {
-    const count = this.ticked.length, typed = this.renaming.field.value.trim().toLowerCase();
-    const other = this.labels.names.find((one) => one !== this.name.value && one.toLowerCase() === typed);
-    this.renaming.action.textContent = other ? `Merge into “${other}”` : "Rename";
-    this.renaming.action.disabled = !this.name.value;
-    this.moving.action.textContent = `Save ${count}`;
-    this.moving.action.disabled = this.remove.disabled = !count;
-    this.remove.hidden = this.predicted;
+  show(found = { images: [] }) {
+    const keyOf = ({ id, stamp, label }) => JSON.stringify([id, stamp, label]);
+    const ticked = new Set(this.ticked.map(keyOf)), first = this.shown.name ? null : this.query.get("id");
+    this.shown = found;
+    if (found.name) this.remember({ name: found.name });
+    this.tiles.replaceChildren(...found.images.map((one) => {
+      const tile = tickable(one, ticked.has(keyOf(one)) || one.id === first);
+      if (one.instead) tile.append(make("figcaption", { textContent: `Perhaps ${one.instead}?` }));
+      return tile;
+    }));
   }
 
-  async relabel(label) {
+  changedOutside({ labels }) {
+    if (labels) this.load();
+  }
+
+  travelled({ images }) {
+    const isGone = !store.classes.includes(this.shown.name);
+    this.choose(isGone && images.length ? { name: images[0].label } : {});
+  }
+
+  relabel(label) {
+    if (!this.ticked.length || !this.mayAnswer()) return;
     // A corrected image stays in the random sample, or out of it.
-    const changes = this.ticked.map((one) => ({ id: one.id, label, asked: label ? one.asked : "", before: one.label }));
-    try {
-      await this.labels.save(changes);
-    } catch (error) {
-      if (error.status === 409) await this.load();
-      throw error;
-    }
-    this.moving.field.value = "";
-    say(`${changes.length} saved`);
-    await this.load();
-    this.heading.focus({ preventScroll: true });
+    store.answer(this.ticked.map((one) => [one, { label, asked: label ? one.asked : "" }]), () => this.finish(this.moving, {}));
   }
 
-  async rename(typed) {
-    const name = await this.labels.rename(this.name.value, typed);
-    this.renaming.field.value = "";
-    await this.load(new URLSearchParams({ name }));
-    this.heading.focus({ preventScroll: true });
+  rename(typed) {
+    if (!this.shown.name || !this.mayAnswer()) return;
+    store.change("rename", { old: this.shown.name, new: typed }, ({ name }) => this.finish(this.renaming, { name }));
   }
 
-  async undo() {
-    say(`${(await this.labels.undo()).length} taken back`);
-    await this.load();
+  finish({ field }, changes) {
+    field.value = "";
+    field.blur();
+    this.choose(changes);
+  }
+
+  draw() {
+    const { name, predicted, total, images } = this.shown, count = this.ticked.length;
+    const typed = this.renaming.field.value.trim().toLowerCase();
+    const other = store.classes.find((one) => one !== name && one.toLowerCase() === typed);
+    let about = `Tick those that are wrong. The ${predicted ? "least certain" : "most doubtful"} come first.`;
+    if (!predicted) about += " Random images come last, unsorted and without hints, so check them all.";
+    if (predicted && !store.state.complete) about += " Not all images have a prediction yet.";
+    for (const [element, text] of [
+      [this.heading, name ? `${number(total)} ${predicted ? "predicted" : "labelled"} as “${name}”` : "Review"],
+      [this.about, store.classes.length ? about : "No image has a label yet."],
+      [this.renaming.action, other ? `Merge into “${other}”` : "Rename"],
+      [this.moving.action, `Save ${count}`],
+    ]) redraw(element, text, () => [text]);
+    drawChoice(this.name, this.wanted);
+    drawNames(this.names);
+    this.renaming.action.disabled = !name;
+    this.moving.action.disabled = this.remove.disabled = !count;
+    this.remove.hidden = Boolean(predicted);
+    this.more.hidden = !(total > this.count) || !images.length;
   }
 }

@@ -1,65 +1,85 @@
 // Search by picture, and groups of duplicates.
-import { ask, make } from "../page.js";
-import { button, tile } from "./images.js";
-import { address } from "./labels.js";
+import { make } from "../page.js";
+import { button, counted, labelLink, tile } from "./elements.js";
+import { store } from "./store.js";
+import { View } from "./view.js";
 
-const GROUPS = 30, MEMBERS = 24; // shown at a time
+const GROUPS = 30; // shown at a time
 
-export class Search {
-  constructor(root, labels, act) {
-    this.labels = labels;
-    this.heading = make("h1", { textContent: "Search by picture" });
+const captioned = (image, words) => tile(image, words, ...(image.label ? [" ", labelLink(image)] : []));
+
+export class Search extends View {
+  constructor(query) {
+    super(query);
     this.tiles = make("div", { className: "tiles" });
-    const file = make("input", { type: "file", onchange: () => act(() => this.upload(file.files[0])) });
-    const about = make("p", { className: "note", textContent: "Choose a file, or enlarge any image and follow “Similar images”." });
-    root.append(this.heading, about, make("div", { className: "buttons" }, make("label", {}, "Picture ", file)), this.tiles);
+    this.example = make("div", { className: "example" });
+    const file = make("input", { type: "file" });
+    file.onchange = () => {
+      if (!file.files.length) return;
+      store.error = "";
+      this.remember({ id: "", upload: store.uploads.push({ file: file.files[0], preview: URL.createObjectURL(file.files[0]) }) });
+      this.load();
+    };
+    this.element.append(make("div", { className: "buttons" }, this.example, make("label", {}, "Picture ", file)), this.tiles);
   }
 
-  async load(query) {
-    const id = query?.get("id");
-    if (id) this.draw(id, await ask(address("similar", { id })));
+  async fetch() {
+    const id = this.query.get("id"), upload = store.uploads[this.query.get("upload") - 1], name = id ?? upload?.file.name;
+    if (name !== this.name || upload !== this.upload) this.tiles.replaceChildren();
+    Object.assign(this, { name, upload });
+    this.heading.textContent = name ? `Similar to ${name}` : "Search by picture";
+    this.example.replaceChildren();
+    if (!name) return undefined;
+    this.about.textContent = "Searching …";
+    // a browser cannot show every format that the server reads
+    if (upload) this.example.append(make("img", { src: upload.preview, alt: name, onerror: ({ target }) => target.remove() }));
+    return id ? store.get("similar", { id }) : store.post("search", upload.file);
   }
 
-  async upload(file) {
-    if (file) this.draw(file.name, await this.labels.post("search", file));
+  show(found = []) {
+    const isPartial = found.length && !store.state.complete;
+    this.about.textContent = isPartial ? "Among the images that are ready." : "Choose a file, or enlarge any image and follow “Similar images”.";
+    this.tiles.replaceChildren(...found.map((one) => captioned(one, `${one.similarity.toFixed(2)} ${one.id}`)));
   }
 
-  draw(name, found) {
-    this.heading.textContent = `Similar to ${name}${this.labels.state.complete ? "" : ", among the images that are ready"}`;
-    this.tiles.replaceChildren(...found.map(({ id, similarity }) => tile(id, `${similarity.toFixed(2)} ${id}`, this.labels.state)));
+  changedOutside({ labels }) {
+    if (labels) this.load();
   }
 }
 
-export class Duplicates {
-  constructor(root, labels, act) {
-    Object.assign(this, { labels, act });
-    this.about = make("p", { className: "note", role: "status" });
+export class Duplicates extends View {
+  count = GROUPS;
+
+  constructor(query) {
+    super(query);
+    this.heading.textContent = "Duplicates";
     this.list = make("div", { className: "groups" });
-    this.more = button("Show more", "", () => this.draw(), { hidden: true });
-    root.append(make("h1", { textContent: "Duplicates" }), this.about, this.list, this.more);
+    this.more = button("Show more", "", () => {
+      this.count += GROUPS;
+      this.show(this.groups);
+    }, { hidden: true });
+    this.element.append(this.list, this.more);
   }
 
-  grown() {
-    if (!this.groups) this.act(() => this.load());
+  async fetch() {
+    this.about.textContent = "Comparing the images …";
+    return store.state.complete ? (await store.get("duplicates")).filter(({ images }) => images.length > 1) : undefined;
   }
 
-  async load() {
-    const { complete } = this.labels.state;
-    this.about.textContent = complete ? "Comparing the images …" : "Copies are shown once all images are embedded.";
-    if (!complete) return;
-    this.groups = await ask(address("duplicates"));
-    const count = this.groups.length;
-    this.about.textContent = count ? `${count} group${count > 1 ? "s" : ""} of copies. Your files are not changed.` : "No copies were found.";
-    this.list.replaceChildren();
-    this.draw();
+  show(groups) {
+    this.groups = groups;
+    this.about.textContent = groups?.length
+      ? `${counted(groups.length, "group")} of copies. The number says how closely an image's edges match those of the first. Your files are not changed.`
+      : groups ? "No copies were found." : "Copies are shown once all images are embedded.";
+    this.list.replaceChildren(...(groups ?? []).slice(0, this.count).map(({ images, across_splits: across, exact }) => {
+      const textContent = `${images.length} ${exact ? "exact" : "near"} copies${across ? ", across splits" : ""}`;
+      const tiles = images.map((one) => captioned(one, `${one.score.toFixed(3)} ${one.id}${across ? ` (${one.split})` : ""}`));
+      return make("div", { className: images.length > 6 ? "large" : "" }, make("h2", { textContent }), make("div", { className: "tiles" }, ...tiles));
+    }));
+    this.more.hidden = !(groups?.length > this.count);
   }
 
-  draw() {
-    for (const { ids, splits, across_splits: across, exact } of this.groups.splice(0, GROUPS)) {
-      const textContent = `${ids.length} ${exact ? "exact" : "near"} copies${across ? ", across splits" : ""}`;
-      const tiles = ids.slice(0, MEMBERS).map((id, i) => tile(id, across ? `${id} (${splits[i]})` : id, this.labels.state));
-      this.list.append(make("div", {}, make("h2", { textContent }), make("div", { className: "tiles" }, ...tiles)));
-    }
-    this.more.hidden = !this.groups.length;
+  changedOutside({ labels }) {
+    if (labels || !this.groups) this.load();
   }
 }

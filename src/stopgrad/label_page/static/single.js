@@ -1,130 +1,145 @@
 // Label one image after the other.
-import { ask, make } from "../page.js";
-import { button, enlarge, picture, tile } from "./images.js";
-import { address, reviewAddress } from "./labels.js";
+import { make } from "../page.js";
+import { button, counted, drawNames, enlarge, hint, labelLink, loaded, picture, redraw, tile } from "./elements.js";
+import { store } from "./store.js";
+import { Sight, View } from "./view.js";
 
-const DIGITS = [..."1234567890"], SIDE = 768, RECENT = 8;
+const DIGITS = [..."1234567890"], SIDE = 768;
+const AHEAD = 6; // pictures that are loaded before their turn
 const WHY = {
   chosen: "Chosen because its label helps with many others.",
   random: "Drawn at random, so there is no suggestion.",
 };
 
-export class Single {
-  queue = [];
+export class Single extends View {
+  queue = []; // the first one is on the screen
+  isQueueCurrent = true;
+  sight = new Sight(300, 0.5);
 
-  constructor(root, labels, act) {
-    Object.assign(this, { labels, act });
-    this.heading = make("h1", { textContent: "What is this?", tabIndex: -1 });
-    this.why = make("p", { className: "note", ariaLive: "polite" });
+  constructor(query) {
+    super(query);
     this.stage = make("div", { className: "stage" });
     this.classes = make("div", { className: "classes" });
     this.recent = make("div", { className: "tiles recent" });
-    this.known = make("datalist", { id: "classes" });
-    this.name = make("input", { type: "text", id: "name", autocomplete: "off", maxLength: 100 });
+    this.names = make("datalist", { id: "classes" });
+    this.name = make("input", { type: "text", id: "name", className: "takes-letters", autocomplete: "off", maxLength: 100 });
     this.name.setAttribute("list", "classes");
-    this.name.onkeydown = ({ key }) => { if (key === "Escape") this.heading.focus(); };
-    this.random = make("input", { type: "checkbox", onchange: () => act(() => this.load()) });
+    this.random = make("input", { type: "checkbox", checked: query.has("random") });
+    this.random.onchange = () => this.restart({ random: this.random.checked });
+    this.skipped = button("", "", () => this.restart({ skipped: !this.query.has("skipped") }));
     const form = make(
-      "form", {}, make("label", { htmlFor: "name" }, make("kbd", { textContent: "N", ariaHidden: "true" }), "Name a class"),
-      this.name, make("button", { textContent: "Save" }), this.known,
+      "form", {}, make("label", { htmlFor: "name" }, "Type a class"), this.name, make("button", {}, hint("Enter"), "Save"), this.names,
     );
     form.onsubmit = (event) => {
       event.preventDefault();
-      if (this.name.value.trim()) act(() => this.answer(this.name.value));
+      this.answerTyped(this.name.value.trim());
     };
-    const tools = ["Skip", "Undo", "Enlarge"].map((text) => button(text, text[0], () => act(this.keys()[text[0].toLowerCase()])));
+    const tools = make(
+      "div", { className: "buttons" }, button("Skip", "ArrowRight", () => this.answer("")),
+      button("Enlarge", "+", () => this.queue.length && enlarge(this.queue[0])), this.skipped,
+    );
     const answers = make(
-      "div", { className: "answers" }, this.classes, form, make("div", { className: "buttons" }, ...tools),
+      "div", { className: "answers" }, form, this.classes, tools,
       make("label", { className: "note" }, this.random, " Only random images, to measure the accuracy"),
     );
-    root.append(this.heading, this.why, make("div", { className: "single" }, this.stage, answers), this.recent);
+    this.element.append(make("div", { className: "single" }, this.stage, answers), this.recent);
   }
 
-  keys() {
-    const [now] = this.queue;
-    return {
-      ...Object.fromEntries(this.labels.names.slice(0, DIGITS.length).map((name, i) => [DIGITS[i], () => this.answer(name)])),
-      enter: () => now?.suggestion && this.answer(now.suggestion),
-      n: () => this.name.focus(),
-      s: () => this.answer(""),
-      u: () => this.undo(),
-      e: () => now && enlarge(now.id, this.labels.state),
-    };
+  restart(changes) {
+    this.remember(changes);
+    this.queue = [];
+    this.load();
   }
 
-  picture(id) {
-    return picture(id, SIDE, this.labels.state.tiled);
+  picture(image) {
+    return picture(image, SIDE, { around: store.state.tiled });
   }
 
-  /** A small image whose caption leads to where its label is corrected. */
-  answered({ id, label }) {
-    const figure = tile(id, label ? "" : "(no label)", this.labels.state);
-    if (label) figure.lastChild.append(make("a", { href: reviewAddress({ name: label, id }), textContent: label, title: "Correct" }));
-    return figure;
+  /** Returns the rest of the queue, or else a new one, from its first image that can be shown. */
+  async fetch() {
+    let { queue } = this;
+    if (!this.isQueueCurrent) queue = (await store.current(queue)).filter(({ label }) => !label);
+    const wanted = { only_random: this.query.has("random"), skipped: this.query.has("skipped") };
+    return await this.readable(queue) ?? this.readable(await store.get("next", wanted));
   }
 
-  /** More images are ready, so there may be something to show again. */
-  grown() {
-    if (!this.queue.length) this.act(() => this.load());
-  }
-
-  async load() {
-    this.queue = await ask(address("next", { only_random: this.random.checked }));
-    for (const { id } of this.queue) this.picture(id); // loads them ahead
-    await this.draw();
-  }
-
-  /** Saves the class of the image that is shown; no name skips it. */
-  async answer(label) {
-    if (!this.queue.length) return;
-    const { id, asked } = this.queue[0];
-    try {
-      await this.labels.save([{ id, label, asked: label ? asked : "skipped" }]);
-    } catch (error) {
-      if (error.status === 409) await this.load();
-      throw error;
+  async readable(queue) {
+    for (const [at, image] of queue.entries()) {
+      const [element] = [image, ...queue.slice(at + 1, at + AHEAD)].map((one) => this.picture(one));
+      if (await loaded(element)) return { queue: queue.slice(at), element };
     }
-    this.name.value = "";
-    this.queue.shift();
-    await (this.queue.length ? this.draw() : this.load());
+    return undefined;
   }
 
-  async undo() {
-    const undone = await this.labels.undo();
-    if (undone.length === 1 && !undone[0].was.label) this.queue.unshift({ id: undone[0].id, asked: undone[0].random ? "random" : "chosen" });
-    await this.draw();
+  show({ queue = [], element } = {}) {
+    Object.assign(this, { queue, isQueueCurrent: true });
+    if (element && element.src === this.stage.firstChild?.src) return;
+    const shown = element ? [element] : [];
+    this.stage.replaceChildren(...shown);
+    this.sight.watch(shown);
+    if (!store.classes.length) this.name.focus({ preventScroll: true });
   }
 
-  async draw() {
-    const [now] = this.queue, first = !this.labels.names.length;
-    const images = now ? [this.picture(now.id)] : [];
-    await images[0]?.decode().catch(() => {}); // the name stands in for a file that has gone
-    this.stage.replaceChildren(...images);
-    const question = this.labels.state.tiled ? "What is in the frame?" : "What is this?";
-    this.heading.textContent = now ? question : `No ${this.random.checked ? "random " : ""}image is left to label`;
-    this.why.textContent = now ? WHY[now.asked] : "To start afresh, name a new file with --labels.";
-    if (now && first) this.why.textContent = "Type the name of its class and press Enter. After that, the class has a key.";
-    if (now && this.labels.names.length === 1) this.why.textContent = "Press 1 for the same class, or N to name another.";
-    this.recent.replaceChildren(...this.labels.recent(RECENT).map((one) => this.answered(one)));
-    this.drawClasses();
-    (first ? this.name : this.heading).focus({ preventScroll: true });
+  changedOutside({ labels }) {
+    this.isQueueCurrent &&= !labels;
+    if (labels || !this.queue.length) this.load();
   }
 
-  drawClasses() {
-    const { names } = this.labels, suggestion = this.queue[0]?.suggestion;
-    const content = JSON.stringify([names, suggestion]);
-    if (content === this.drawn) return; // new buttons would lose the focus, or a click
-    this.drawn = content;
-    this.known.replaceChildren(...names.map((name) => new Option(name)));
-    this.classes.replaceChildren(...names.map((name, i) => {
-      const one = button(name, DIGITS[i], () => this.act(() => this.answer(name)));
-      if (name === suggestion) {
-        one.className = "main";
-        one.append(make("small", { textContent: " suggested: Enter" }));
-      }
-      return one;
+  travelled({ way, images, name }) {
+    const isOwn = way === "undo" && images.length === 1 && !name;
+    if (isOwn) this.queue = [images[0], ...this.queue.filter(({ id }) => id !== images[0].id)];
+    if (way === "redo") this.queue = this.queue.filter(({ id }) => !images.some((one) => one.id === id));
+    this.changedOutside({ labels: true });
+  }
+
+  /** Saves the class of the image on the screen; no name skips it. */
+  answer(label, isTyped = false) {
+    const [now] = this.queue;
+    if (!now || !this.mayAnswer()) return undefined;
+    return store.answer([[now, { label, asked: label ? now.asked : "skipped", is_typed: isTyped }]], () => {
+      this.queue = this.queue.filter(({ id }) => id !== now.id);
+      if (!this.queue.length) this.remember({ skipped: false });
+      this.load();
+    });
+  }
+
+  async answerTyped(name) {
+    const saving = name && this.answer(name, true);
+    if (!saving) return;
+    this.name.value = ""; // at once, since the next name may be typed before the reply comes
+    if (/^\p{L}/u.test(name)) this.name.blur(); // after a name such as 1+, the next one needs the digits too
+    if (await saving || this.name.value) return;
+    this.name.value = name;
+    this.name.focus();
+  }
+
+  draw() {
+    const { classes, tiled, skipped } = store.state, [now] = this.queue, isOfSkipped = this.query.has("skipped");
+    if (!this.isLoading) {
+      const left = `No ${isOfSkipped ? "skipped " : this.query.has("random") ? "random " : ""}image is left to label`;
+      const heading = now ? (tiled ? "What is in the frame?" : "What is this?") : store.state.fault ? "Waiting" : left;
+      redraw(this.heading, heading, () => [heading]);
+      redraw(this.about, this.advice(now), () => [this.advice(now)]);
+    }
+    this.skipped.hidden = !skipped && !isOfSkipped;
+    const words = isOfSkipped ? "Back to new images" : `Show ${counted(skipped ?? 0, "skipped image")}`;
+    redraw(this.skipped, words, () => [words]);
+    drawNames(this.names);
+    const suggestion = now?.suggestion;
+    redraw(this.classes, [classes, suggestion], () => classes.flatMap((name, i) => {
+      const keys = [DIGITS[i], name === suggestion && "Enter"].filter(Boolean).join(" ");
+      return name ? button(name, keys, () => this.answer(name), { className: name === suggestion ? "main" : "" }) : [];
     }));
-    const suggested = this.classes.querySelector(".main");
-    if (suggested) this.classes.scrollTop = suggested.offsetTop - this.classes.clientHeight / 2;
+    const recent = store.summary?.recent ?? [];
+    redraw(this.recent, recent, () => recent.map((one) => tile(one, one.label ? labelLink(one) : "(no label)")));
+  }
+
+  advice(now) {
+    if (store.state.fault) return "The page goes on by itself once this is mended.";
+    if (!now && this.query.has("random")) return "Untick “Only random images” to go on with the others.";
+    if (!now) return store.state.complete ? "" : "More may come when the work in the background is done.";
+    if (!store.classes.length) return "Type the name of its class and press Enter. After that, the class has a key.";
+    if (store.classes.length === 1) return "Press its key for the same class, or type the name of another one.";
+    return this.query.has("skipped") ? "You have skipped this one before." : WHY[now.asked];
   }
 }

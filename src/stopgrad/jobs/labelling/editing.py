@@ -1,0 +1,266 @@
+"""Every change that a person makes in the page, with one history for all views and all browser tabs.
+
+Images are named by their ids, since the rows change when the folder does.
+"""
+
+import itertools
+import time
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from threading import RLock
+from typing import Any
+
+from stopgrad.classifiers.labels import SKIPPED, Entry, Labels
+from stopgrad.data.usual_names import counted
+from stopgrad.errors import UsageError
+from stopgrad.jobs.labelling.labelling import Labelling
+from stopgrad.labels.record.known import KnownLabels
+from stopgrad.labels.tracking.table import Conflict
+
+WRITTEN = 1.0
+"""Seconds after which an editor is taken to have finished saving the table."""
+
+
+@dataclass(frozen=True)
+class Answer:
+    """What a person says about an image.
+
+    Attributes:
+        label, asked: its new entry.
+        before, stamp: its label and its `Labelling.stamp` when it was shown. No stamp fits any file.
+        is_typed: whether the label may begin a class. One from a button must still be a class.
+        refuses: a class that it does not have. Without a label, its entry then stays as it is.
+    """
+
+    id: str
+    label: str = ""
+    asked: str = ""
+    before: str = ""
+    stamp: str = ""
+    is_typed: bool = True
+    refuses: str = ""
+
+
+@dataclass(frozen=True)
+class Edit:
+    """One step of the history.
+
+    Attributes:
+        words: what it did, such as "3 labels “cat”".
+        entries: before and after it, for each image that it has changed.
+        orders: the order of the classes' keys before and after it.
+        stamps: of all images that it is about, in the order in which they were shown.
+        refused: the class that some of these are not of.
+    """
+
+    number: int
+    words: str
+    entries: dict[str, tuple[Entry, Entry]]
+    orders: tuple[list[str], list[str]]
+    stamps: dict[str, str]
+    refused: dict[str, str] = field(default_factory=dict)
+
+
+class Editor:
+    """Changes the labels, and takes changes back. The labels themselves are in the table alone.
+
+    A request that is repeated, as after a lost reply, changes nothing the second time.
+    """
+
+    def __init__(self) -> None:
+        self._done, self._undone = list[Edit](), list[Edit]()
+        self._numbers = itertools.count(time.time_ns() // 1000)  # a page may outlive its server
+        self._known: KnownLabels | None = None
+        self._revision = 0
+        self._restored: dict[str, tuple[Entry, Entry]] = {}
+        self._lock = RLock()
+
+    def state(self, work: Labelling) -> dict[str, Any]:
+        """Return what all views share. The ``revision`` changes with the labels.
+
+        ``classes`` are in the order of their keys, with "" for a key that is free.
+        """
+        with self._lock:
+            self._note_restored(work)
+            if work.record.restored() is not None and time.time() - _saved_at(work) > WRITTEN:
+                with suppress(UsageError):  # a spreadsheet may lock the file; the answers are used anyway
+                    work.record.save({}, {})
+            order, known = work.record.class_order(), work.record.read()
+            if known is not self._known:
+                self._known, self._revision = known, next(self._numbers)
+            labels, present = known.labels, set(known.labels.classes)
+            return {
+                "revision": self._revision,
+                "classes": [name if name in present else "" for name in order],
+                "undo": _last(self._done),
+                "redo": _last(self._undone),
+                "skipped": int((~labels.known & (labels.asked == SKIPPED)).sum()),
+                "restored": len(self._restored),
+                "disputed": len(work.record.disputed()),
+            }
+
+    def refused(self, name: str) -> set[str]:
+        """Return the images that the person has said are not of a class."""
+        with self._lock:
+            return {image for edit in self._done for image, own in edit.refused.items() if own == name}
+
+    def recent(self, count: int) -> list[str]:
+        """Return the images that were answered last, the latest first."""
+        with self._lock:
+            answered = (image for edit in self._done[: -count - 1 : -1] for image in reversed(edit.entries))
+            return list(dict.fromkeys(itertools.islice(answered, count)))
+
+    def answer(self, work: Labelling, answers: Sequence[Answer]) -> str:
+        """Save answers, all or none, and say what was done.
+
+        Raises:
+            Conflict: if an image, its label or the class is no longer what the person saw.
+        """
+        with self._lock:
+            record, classes = work.record, set(work.record.read().labels.classes)
+            stamps = {one.id: work.stamp(record.row_of[one.id]) for one in answers}
+            for one in answers:
+                if one.stamp and one.stamp != stamps[one.id]:
+                    raise Conflict(f"Not saved: the file {one.id} has changed since it was shown.")
+                if one.label and not one.is_typed and one.label not in classes:
+                    raise Conflict(f"Not saved: there is no class '{one.label}' any more.")
+            refused = {one.id: one.refuses for one in answers if one.refuses}
+            refused = {image: own for image, own in refused.items() if image not in self.refused(own)}
+            rows = {record.row_of[one.id]: one for one in answers if one.label or not one.refuses}
+            changes = {row: Entry(one.label, one.asked) for row, one in rows.items()}
+            edit = self._save(work, changes, {row: one.before for row, one in rows.items()}, stamps, refused)
+            labels = record.read().labels
+            if kept := sum(not entry.label and labels.known[row] for row, entry in changes.items()):
+                return f"A subfolder or another table still gives {counted(int(kept), 'image')} a label."
+            return "Nothing has changed." if edit is None else f"Saved: {edit.words}."
+
+    def rename(self, work: Labelling, old: str, new: str) -> str:
+        """Rename a class, or merge it into another one. Return the name as it was saved."""
+        with self._lock:
+            self._note_restored(work)
+            order, labels = work.record.class_order(), work.record.read().labels
+            saved = work.record.rename(old, new)
+            name = next(iter(saved.values())).label
+            verb = "merging “{}” into “{}”" if name in labels.classes else "renaming “{}” to “{}”"
+            self._add(work, saved, labels, order, verb.format(old, name))
+            return name
+
+    def settle(self, work: Labelling, images: Collection[str] | None, use_page: bool) -> None:
+        """Choose the page's answer or the table's for disputed images, by default for all."""
+        with self._lock:
+            record = work.record
+            disputed = record.disputed().items()
+            chosen = {row: entry for row, entry in disputed if images is None or record.ids[row] in images}
+            if use_page:
+                labels = record.read().labels
+                self._save(work, chosen, {row: _entry(labels, row).label for row in chosen}, exactly=True)
+            else:
+                record.keep_edits(chosen)
+
+    def settle_restored(self, work: Labelling, keep: bool) -> None:
+        """Accept the answers that were put back into the table, or else go back to what the editor saved."""
+        with self._lock:
+            if not keep:
+                changes, before = _applicable(work, self._restored)
+                self._save(work, changes, before, exactly=True)
+            elif work.record.restored() is not None:
+                work.record.save({}, {})
+            self._restored = {}
+
+    def travel(self, work: Labelling, number: int, back: bool) -> tuple[Edit, str]:
+        """Undo or redo the edit that the page has named. Images that have changed since are left alone.
+
+        Raises:
+            Conflict: if another edit comes next, as after a change in a second browser tab.
+        """
+        with self._lock:
+            source, target = (self._done, self._undone) if back else (self._undone, self._done)
+            verb = "Took back" if back else "Did again"
+            if target and target[-1].number == number:
+                return target[-1], f"{verb}: {target[-1].words}."
+            if not source or source[-1].number != number:
+                raise Conflict("Nothing was changed, because another tab has gone on. Look again.")
+            edit, way, row_of = source[-1], slice(None, None, -1 if back else 1), work.record.row_of
+            entries = {
+                image: (both[way][0], both[way][1])
+                for image, both in edit.entries.items()
+                if image in row_of and work.stamp(row_of[image]) == edit.stamps[image]
+            }
+            changes, before = _applicable(work, entries)
+            now, then = edit.orders[way]
+            self._note_restored(work)
+            if changes:
+                work.record.save(changes, before, then if work.record.class_order() == now else None, True)
+            target.append(source.pop())
+            left = len(edit.entries) - len(changes)
+            rest = f" Left as they are, since they were changed elsewhere: {left:,}." if left else ""
+            return edit, f"{verb}: {edit.words}.{rest}"
+
+    def _save(
+        self, work: Labelling, changes: Mapping[int, Entry], before: Mapping[int, str],
+        stamps: dict[str, str] | None = None, refused: dict[str, str] | None = None, exactly: bool = False,
+    ) -> Edit | None:  # fmt: skip
+        self._note_restored(work)
+        order, labels = work.record.class_order(), work.record.read().labels
+        if changes:
+            work.record.save(changes, before, order, exactly)
+        return self._add(work, changes, labels, order, stamps=stamps, refused=refused)
+
+    def _add(
+        self, work: Labelling, rows: Collection[int], before: Labels, order: list[str], words: str = "",
+        stamps: dict[str, str] | None = None, refused: dict[str, str] | None = None,
+    ) -> Edit | None:  # fmt: skip
+        """Add to the history what has become of some rows, if anything has."""
+        record, after = work.record, work.record.read().labels
+        both = {record.ids[row]: (_entry(before, row), _entry(after, row)) for row in rows}
+        entries = {image: (old, new) for image, (old, new) in both.items() if old != new}
+        if not entries and not refused:
+            return None
+        stamps = stamps or {record.ids[row]: work.stamp(row) for row in rows}
+        words = words or _in_words(entries, len(refused or ()))
+        edit = Edit(next(self._numbers), words, entries, (order, record.class_order()), stamps, refused or {})
+        self._done.append(edit)
+        self._undone.clear()
+        return edit
+
+    def _note_restored(self, work: Labelling) -> None:
+        """Remember which answers the file has lacked, before a save writes them into it again."""
+        if restored := work.record.restored():
+            labels = work.record.read().labels
+            self._restored = {
+                work.record.ids[row]: (_entry(labels, row), own) for row, own in restored.items()
+            }
+
+
+def _entry(labels: Labels, row: int) -> Entry:
+    return Entry(labels.classes[labels.index[row]] if labels.index[row] >= 0 else "", str(labels.asked[row]))
+
+
+def _applicable(
+    work: Labelling, entries: Mapping[str, tuple[Entry, Entry]]
+) -> tuple[dict[int, Entry], dict[int, str]]:
+    """Return the arguments of `Record.save` for the images that still have the first of their two labels."""
+    labels, row_of = work.record.read().labels, work.record.row_of
+    rows = {row_of[image]: both for image, both in entries.items() if image in row_of}
+    changes = {row: new for row, (old, new) in rows.items() if _entry(labels, row).label == old.label}
+    return changes, {row: rows[row][0].label for row in changes}
+
+
+def _in_words(entries: Mapping[str, tuple[Entry, Entry]], refused: int) -> str:
+    names = {new.label for _, new in entries.values()}
+    what = next(iter(entries)) if len(entries) == 1 else counted(len(entries), "image")
+    if not entries:
+        return f"{counted(refused, 'image')} unticked"
+    if names == {""}:
+        had_labels = any(old.label for old, _ in entries.values())
+        return f"removing the label of {what}" if had_labels else f"skipping {what}"
+    return f"“{names.pop()}” for {what}" if len(names) == 1 else f"the labels of {what}"
+
+
+def _last(edits: list[Edit]) -> dict[str, Any] | None:
+    return {"number": edits[-1].number, "words": edits[-1].words} if edits else None
+
+
+def _saved_at(work: Labelling) -> float:
+    return work.record.path.stat().st_mtime

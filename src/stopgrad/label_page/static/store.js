@@ -1,0 +1,139 @@
+// The page's state, which all views show. It is the server's, and every change goes through `change`.
+import { ask, ROOT } from "../page.js";
+
+export const address = (path, query = {}) => `${ROOT}api/label/${path}?${new URLSearchParams(query)}`;
+export const viewAddress = (view, query) => `${ROOT}label/${view}?${new URLSearchParams(query)}`;
+const EVERY = 1000; // ms between two looks at the server
+const SILENT = "The server does not answer. Start stopgrad label again.";
+const REPEATABLE = ["labels", "undo", "redo"]; // the server does these once, however often they arrive
+
+/**
+ * Events: "change" when there is something to draw; "outside" when labels, images or vectors have changed
+ * without this page's doing; "travel" after an undo or a redo.
+ */
+class Store extends EventTarget {
+  state = { classes: [] };
+  summary = null;
+  said = ""; // what the last change did
+  error = ""; // or why it failed
+  silence = ""; // why the server cannot be reached
+  isChanging = false;
+  grids = new Map(); // class -> the images of its grid that is not confirmed yet
+  uploads = []; // the files that were searched for
+  #turn = 0; // counts the changes, so that no earlier reply replaces their state
+  #shown = {}; // the state that the views have loaded their images for
+
+  get classes() {
+    return this.state.classes.filter(Boolean);
+  }
+
+  emit(name, detail) {
+    this.dispatchEvent(new CustomEvent(name, { detail }));
+  }
+
+  get(path, query) {
+    return ask(address(path, query));
+  }
+
+  /** Posts a file, or anything else as JSON. */
+  post(path, content = {}, query = {}) {
+    const file = content instanceof Blob;
+    const headers = { "content-type": file ? "application/octet-stream" : "application/json", "x-table": this.table };
+    return ask(address(path, query), undefined, { method: "POST", headers, body: file ? content : JSON.stringify(content) });
+  }
+
+  /** Returns images with their present labels and stamps, without those that are gone. */
+  async current(images) {
+    const now = new Map((await this.post("images", images.map(({ id }) => id))).map((one) => [one.id, one]));
+    return images.filter(({ id }) => now.has(id)).map((one) => ({ ...one, ...now.get(one.id) }));
+  }
+
+  /** Makes a change, and lets `then` show its reply. A second one meanwhile is ignored. Returns whether it was made. */
+  async change(path, content, then, query) {
+    if (this.isChanging) return false;
+    Object.assign(this, { isChanging: true, said: "", error: "" });
+    this.#turn += 1;
+    this.emit("change");
+    const send = () => this.post(path, content, query);
+    const reply = await send().catch((error) => {
+      if (error.status || !REPEATABLE.includes(path)) throw error;
+      return send();
+    }).catch((error) => { this.error = error.status ? error.message : "No reply came, so this may not have been saved."; });
+    const state = reply?.state ?? await this.get("state").catch(() => this.state);
+    this.said = reply?.said ?? "";
+    this.#shown.revision = state.revision;
+    this.#take(state);
+    this.isChanging = false;
+    if (reply) then?.(reply);
+    else this.emit("outside", { labels: true });
+    this.emit("change");
+    return Boolean(reply);
+  }
+
+  /** Saves answers for images as they were shown. An answer has a `label` and `asked`, or what it `refuses`. */
+  answer(pairs, then) {
+    return this.change("labels", pairs.map(([{ id, stamp, label }, answer]) => ({ id, stamp, before: label, ...answer })), then);
+  }
+
+  /** Undoes or redoes the edit that the button names. A grid that is taken back returns as it was. */
+  travel(way) {
+    return this.change(way, {}, ({ images }) => {
+      const names = images.map((one) => one.refuses ?? (one.asked === "confirmed" && !one.label ? one.answer : null));
+      const name = way === "undo" && names.every((one) => one && one === names[0]) ? names[0] : undefined;
+      if (name) this.grids.set(name, images);
+      else if (way === "redo") this.grids.clear();
+      this.emit("travel", { way, images, name });
+    }, { number: this.state[way].number });
+  }
+
+  async look() {
+    const turn = this.#turn;
+    const state = await this.get("state").catch((error) => {
+      this.silence = error.status === 403 ? error.message : SILENT; // a new server has a new token
+    });
+    if (state && turn === this.#turn && !this.isChanging) {
+      const before = this.#shown;
+      this.silence = "";
+      this.#take(state);
+      this.#shown = { ...this.state };
+      const labels = ["revision", "listing", "fault"].some((key) => before[key] !== this.state[key]);
+      if (labels) this.error = "";
+      if (labels || before.version !== state.version) this.emit("outside", { labels, files: before.listing !== state.listing });
+    }
+    this.emit("change");
+  }
+
+  async follow(signal) {
+    while (!signal.aborted) {
+      await new Promise((resolve) => { setTimeout(resolve, EVERY); });
+      if (!signal.aborted) await this.look();
+    }
+  }
+
+  #take(state) {
+    const before = this.state;
+    this.state = { ...before, ...state };
+    this.table ??= state.table;
+    if (!this.summary || ["revision", "version", "fault", "classifying"].some((key) => before[key] !== this.state[key])) this.#summarise();
+  }
+
+  /** The figures take longer, so nobody waits for them. At most one request is under way. */
+  async #summarise() {
+    this.isStale = true;
+    if (this.isSummarising) return;
+    this.isSummarising = true;
+    while (this.isStale && !this.state.fault) {
+      this.isStale = false;
+      try {
+        const [figures, recent, disputed] = await Promise.all(["summary", "recent", "disputed"].map((path) => this.get(path)));
+        this.summary = { ...figures, recent, disputed };
+      } catch (error) {
+        if (error.status) this.error = error.message;
+      }
+      this.emit("change");
+    }
+    this.isSummarising = false;
+  }
+}
+
+export const store = new Store(); // outlives the views
