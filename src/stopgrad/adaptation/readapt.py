@@ -4,9 +4,10 @@ import shutil
 from collections.abc import Collection, Sequence
 from typing import Any
 
+from stopgrad._utils.progress import display
 from stopgrad._utils.resize import NO_BORDER
 from stopgrad.adaptation import pipeline
-from stopgrad.adaptation.guesses import BORDERS, SYMMETRIES, LabelledPart, contradicted
+from stopgrad.adaptation.guesses import BORDERS, SYMMETRIES, LabelledPart, contradicted, in_words
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.data.invariances import named_in, symmetries_in
 from stopgrad.data.sources import DataSettings
@@ -61,5 +62,8 @@ def adapt_without(
         data=data, matters=tuple(sorted(SYMMETRIES - kept)), choose_by="rule", brief=True, device=device,
         **borders, **({} if seconds is None else {"images": None, "views": None}),
     )  # fmt: skip
+    with display() as shown:
+        if shown.visible:
+            shown.note(f"adapting again: {in_words(dropped)}")
     shutil.rmtree(folder.path, ignore_errors=True)
     pipeline.run(settings, folder, seconds, temporary=True, fabric=make_fabric(device, settings.precision))

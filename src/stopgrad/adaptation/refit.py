@@ -18,7 +18,7 @@ import torch
 from torch import Tensor
 
 from stopgrad._utils.files import to_json, whole_folder, write_text
-from stopgrad._utils.progress import note, phase
+from stopgrad._utils.progress import phase
 from stopgrad._utils.shell import quote
 from stopgrad.adaptation.guesses import in_words
 from stopgrad.adaptation.labels import NONE, LabelMap, Stretch, fit_labels, save_label_map
@@ -95,7 +95,6 @@ def run(
     unfinished = out.resolve().with_name(f".{out.resolve().name}-vectors")
     parent, dropped = loaded.folder.path, wrong_guesses(loaded, [late.examples()])
     if dropped:
-        note(f"adapting again: {in_words(dropped)}")
         adapt_without(dropped, loaded, data, again := RunFolder(unfinished / "readapted"))
         loaded = load_run(again.path, loaded.embedder.device.type, "fp32")
     prefix = f".{out.resolve().name}-refit-"

@@ -14,8 +14,8 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from stopgrad._utils.progress import note, phase
-from stopgrad.adaptation.guesses import SYMMETRIES, LabelledPart, in_words
+from stopgrad._utils.progress import phase
+from stopgrad.adaptation.guesses import SYMMETRIES, LabelledPart
 from stopgrad.adaptation.readapt import adapt_without, given_to, wrong_guesses
 from stopgrad.classifiers._student import Student, predict
 from stopgrad.classifiers.classifier import Fit, fit_classes
@@ -97,7 +97,6 @@ def checked(
     teacher = Teacher(source, dropped, given.union(named, SYMMETRIES if "views" in changes else ()))
     if not dropped or not isinstance(source.loaded.settings, AdaptSettings):
         return teacher
-    note(f"adapting the teacher again: {in_words(dropped)}")
     adapt_without(dropped, source.loaded, source.settings, again := spare_teacher(run), seconds)
     return teacher._replace(source=replace(source, inputs=source.inputs.with_run(again.path)))
 
