@@ -1,5 +1,6 @@
 # The names of the package. __init__.py reads this file, and imports each name when it is first used.
 
+from .classifiers.audit import Audit as Audit
 from .classifiers.estimators import Classifier as Classifier
 from .classifiers.estimators import Regressor as Regressor
 from .data.sources.objects import Images as Images

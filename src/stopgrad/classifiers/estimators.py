@@ -23,8 +23,10 @@ from stopgrad._utils.order import counts_rows, has_index, matched, shares_index,
 from stopgrad.classifiers import choice, trust
 from stopgrad.classifiers._joined_groups import MOST_JOINED, are_most_joined
 from stopgrad.classifiers.alignment import NO_LABELS, TWICE, aligned, obstacle
+from stopgrad.classifiers.audit import Audit
 from stopgrad.classifiers.batches import BatchFigures, Examples, batch_figures
 from stopgrad.classifiers.calibration import probabilities
+from stopgrad.classifiers.checking import Checking, has_enough
 from stopgrad.classifiers.classifier import fit_classes
 from stopgrad.classifiers.earlier import added_to, examples_in, group_hashes, undisclosed
 from stopgrad.classifiers.labels import CHOSEN, GIVEN, RANDOM, RESERVED, Ints, Labels, Mask, lots_of
@@ -49,7 +51,7 @@ class _FewLabels:
     @state_kept()
     def suggest(
         self, X: ArrayLike, y: ArrayLike | None = None, *, count: int = 10, random: bool = False,
-        earlier: "Classifier | None" = None,
+        earlier: "Classifier | None" = None, audit: Audit | None = None,
     ) -> Ints:  # fmt: skip
         """Return the rows to label next, the most useful first. The estimator need not be fitted.
 
@@ -60,6 +62,8 @@ class _FewLabels:
             random: whether to continue the random sample instead, which measures the accuracy. About a
                 fifth of the rows are kept for it, and are never chosen.
             earlier: as for `Classifier.fit`.
+            audit: from 40 labels on, return the likeliest errors, and then random rows, until the classes
+                are shown to have its accuracy. No row is returned after that. The audit is changed.
         """
         if not isinstance(count, Integral) or count < 0:
             raise UsageError(f"count: must be a whole number from 0 on, not {count!r}")
@@ -68,12 +72,19 @@ class _FewLabels:
             [None] * len(vectors) if y is None else _in_order(X, y=y)[0], len(vectors)
         )
         if not isinstance(self, ClassifierMixin):
+            if audit is not None:
+                raise UsageError("audit: is for classes, not for measurements")
             given, earlier = np.zeros(len(given), int), None
         lots = _lots(len(vectors))
         _, labels = _labels(X, known, given, np.where(lots < RESERVED, RANDOM, CHOSEN), earlier)
         if random:
             return choice.draw(labels, lots, count)
-        return choice.choose(Space(torch.tensor(vectors)), labels, lots, count)
+        space = Space(torch.tensor(vectors))
+        if audit is not None and has_enough(labels):
+            return _checking(fit_classes(space, labels).model, space.vectors, labels, audit).ask(
+                count, audit
+            )[0]
+        return choice.choose(space, labels, lots, count)
 
     def unfamiliar(self, X: ArrayLike) -> Mask:
         """Return which vectors (N,) are far from all labelled ones. Do not rely on their predictions."""
@@ -171,7 +182,7 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
     @state_kept()
     def fit(
         self, X: ArrayLike, y: ArrayLike, groups: ArrayLike | None = None, random: ArrayLike | None = None,
-        batches: ArrayLike | None = None, earlier: "Classifier | None" = None,
+        batches: ArrayLike | None = None, earlier: "Classifier | None" = None, audit: Audit | None = None,
     ) -> Self:  # fmt: skip
         """Learn from all vectors, with or without a label.
 
@@ -183,6 +194,8 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
                 the accuracy and the shares of the classes.
             batches: (N,), such as labs or plates. ``figures_["batches"]`` then compares them.
             earlier: a classifier of other images, whose labels and classes ``y`` adds to. It stays as it is.
+            audit: that of `suggest`. ``transduction_`` then has the classes that it has tested, and
+                ``figures_["this_table"]`` says how many of them are right.
 
         Raises:
             ValueError: for bad input, such as labels of fewer than two classes.
@@ -211,6 +224,10 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
         )
         if are_most_joined(numbers, fit.groups, known):
             self.figures_["verdict"] += f" {MOST_JOINED}"
+        self.figures_["this_table"] = None
+        if audit is not None:
+            checking = _checking(fit.model, vectors, labels, audit)
+            predicted, self.figures_["this_table"] = checking.delivered, checking.figures()
         examples = Examples(vectors, labels, groups=numbers)
         self.figures_["batches"] = _compared(examples, batches)
         self.classes_, self.transduction_ = classes, classes[predicted]
@@ -315,6 +332,12 @@ class Regressor(_FewLabels, RegressorMixin, BaseEstimator):
         """Return the ends (N, 2) of 95 % intervals. They are infinite with fewer than 20 measurements."""
         outputs = self._outputs(X)
         return np.stack([outputs["low"], outputs["high"]], axis=1)
+
+
+def _checking(model: Model, vectors: Tensor, labels: Labels, audit: Audit) -> Checking:
+    audit.check_rows(vectors)
+    outputs = model.predict(vectors)
+    return Checking.of(labels, outputs["class"].numpy(), outputs["confidence"].double().numpy(), audit)
 
 
 def _detached(values: Any) -> Any:

@@ -9,6 +9,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from stopgrad.stored.answers import ASKED as ASKED
+from stopgrad.stored.answers import AUDITED as AUDITED
 from stopgrad.stored.answers import CHOSEN as CHOSEN
 from stopgrad.stored.answers import CONFIRMED as CONFIRMED
 from stopgrad.stored.answers import GIVEN as GIVEN

@@ -22,6 +22,17 @@ def lines_of(result: dict[str, Any]) -> list[str]:
     return lines + [f"{name:<17}{text}" for name, text in _facts(result).items()]
 
 
+def about_table(figures: dict[str, Any]) -> str:
+    """Say what an audit has shown, and what is left to do."""
+    goal = f"{100 * figures['goal']:g} %"
+    shown = f"{figures['text']}, from {figures['audited']:,} random images" if figures["audited"] else ""
+    if figures["stage"] != "done":
+        left = f"about {figures['to_check']:,} likely errors and {figures['to_audit']:,} random images"
+        return f"{shown or 'not audited yet'}. Left for {goal}: {left}"
+    missed = f". Skipped images keep it below {goal}" * (figures["at_least"] < figures["goal"] - 1e-9)
+    return (shown or figures["text"]) + missed
+
+
 def _shift(figures: dict[str, Any]) -> list[str]:
     facts = [("side by side", figures["picture"])] if figures["picture"] else []
     facts += zip(("next", "or"), figures["next"], strict=False)
@@ -71,7 +82,9 @@ def _baseline(accuracy: dict[str, Any]) -> str:
 
 
 def _facts(result: dict[str, Any]) -> dict[str, str]:
-    facts = {"accuracy": ". ".join(filter(None, [result["headline"], result["verdict"]]))}
+    facts = {"this table": about_table(result["this_table"])} if result["this_table"] else {}
+    headline = result["headline"] and f"{result['headline']} on new images like these"
+    facts["accuracy"] = ". ".join(filter(None, [headline, result["verdict"]]))
     if apart := result["new_groups"]:
         facts["in new groups"] = (
             f"{apart['text']} {_baseline(apart)}, with each random image's group held out"

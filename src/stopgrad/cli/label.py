@@ -5,6 +5,7 @@ from typing import Annotated, Any
 
 import typer
 
+from stopgrad.cli.classified import about_table
 from stopgrad.cli.options import PORT, DataSets, Device, Folder, Tile, with_sets
 from stopgrad.cli.output import Json, Quiet, at_work, remarks, show
 from stopgrad.errors import UsageError
@@ -59,6 +60,13 @@ def label(
             "With --data, the default is the run's classifier; --classifier none starts afresh."
         ),
     ] = None,
+    accuracy: Annotated[
+        float | None,
+        typer.Option(
+            metavar="PERCENT",
+            help="With --suggest: check and audit until the table is shown to be so accurate.",
+        ),
+    ] = None,
 ) -> None:
     """Label a few well-chosen images in the browser.
 
@@ -68,7 +76,7 @@ def label(
     shared: dict[str, Any] = {"labels": labels, "device": device, "time": time, "weights": weights}
     shared["classifier"] = classifier
     names_table = out is not None and out.suffix.lower() == ".csv"
-    if suggest is None and not names_table and not random:
+    if suggest is None and not names_table and not random and accuracy is None:
         with at_work(quiet):  # it also spares the page long pauses for garbage collection
             from stopgrad.explorer.serve import label as serve
 
@@ -79,9 +87,16 @@ def label(
     with at_work(quiet):
         from stopgrad.jobs.labelling.suggest import suggest as job
 
-        result = job(run, suggest, out, images, random=random, **shared)
+        result = job(run, suggest, out, images, random=random, accuracy=accuracy, **shared)
     lines = [
         f"{len(result['chosen'])} chosen and {len(result['random'])} random images in {result['out']}",
         "Fill in its column 'label', and give it to stopgrad classify with --labels.",
     ]
+    if figures := result["this_table"]:
+        drawn = len(result["audit"] + result["random"])
+        asked = f"{len(result['chosen'])} likely errors and {drawn} random images"
+        lines = [f"{asked} in {result['out']}", "Fill in its column 'label', and repeat this command."]
+        if figures["stage"] == "done":
+            lines = ["Nothing is left to check. stopgrad classify writes the table."]
+        lines.append(f"this table: {about_table(figures)}")
     show(result, as_json, lines + remarks(result))

@@ -12,6 +12,7 @@ from stopgrad.adaptation.labels import USUAL, Stretch
 from stopgrad.classifiers import trust
 from stopgrad.classifiers._joined_groups import MOST_JOINED, are_most_joined, joined_groups
 from stopgrad.classifiers.cascade import Gate
+from stopgrad.classifiers.checking import Checking
 from stopgrad.classifiers.classifier import Fit, fit_classes
 from stopgrad.classifiers.held_out import Stretched
 from stopgrad.classifiers.labels import Ints
@@ -27,7 +28,7 @@ UNFAMILIAR, DOUBTFUL, UNREADABLE = "unfamiliar", "doubtful label", "unreadable"
 """The values of the column ``flag``."""
 FIGURES = (
     "classes", "accuracy", "headline", "random_needed", "new_groups", "cross_validated", "scored_on",
-    "calibrated", "error", "decided_by",
+    "calibrated", "error", "this_table", "decided_by",
 )  # fmt: skip
 """The entries of the result that only some kinds of predictions have."""
 
@@ -88,6 +89,11 @@ def from_fit(
     predicted = np.array([numbers[name] for name in columns["class"]])
     figures = figures_of(fit, known, predicted)
     figures["calibrated"] = fit.is_calibrated
+    if known.audit is not None:
+        checking = Checking.of(labels, predicted, np.array(columns["confidence"]), known.audit)
+        figures["this_table"] = checking.figures()
+        columns["class"] = [labels.classes[number] for number in checking.delivered]
+        columns["confidence"] = checking.delivered_confidence.round(4).tolist()
     figures["counts"] = count_classes(embedded, known.group_names, columns["class"], labels.classes)
     sizes = Counter(columns["class"])
     figures["classes"] = [{**one, "images": sizes[one["name"]]} for one in figures["classes"]]

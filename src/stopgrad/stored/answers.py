@@ -2,8 +2,9 @@
 
 from typing import NamedTuple
 
-GIVEN, CHOSEN, RANDOM, CONFIRMED, SKIPPED = ASKED = ("", "chosen", "random", "confirmed", "skipped")
+ASKED = ("", "chosen", "random", "confirmed", "skipped", "audit")
 """How an image was asked for. `GIVEN` labels come from elsewhere, `CONFIRMED` ones from a grid."""
+GIVEN, CHOSEN, RANDOM, CONFIRMED, SKIPPED, AUDITED = ASKED
 
 
 class Entry(NamedTuple):

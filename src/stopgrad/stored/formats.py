@@ -61,6 +61,7 @@ LEARNED = Format("learned labels", 1)
 CHEAP_HEAD = Format("cheap head", 1)
 MATERIAL = Format("material of a fine-tuning", 1)
 LINEAGE = Format("lineage", 1)
+AUDITS = Format("audit", 1)
 SWEEP = Format("sweep", 1)
 CACHE = Format("cache", 3)
 
@@ -76,9 +77,9 @@ def stamp_npz(path: Path, kind: Format = VECTORS) -> None:
         archive.comment = b"%s=%d" % (TAG, kind.version)
 
 
-def check_npz(path: Path) -> None:
+def check_npz(path: Path, kind: Format = VECTORS) -> None:
     """Raise `UsageError` if a newer stopgrad wrote the .npz file."""
     with zipfile.ZipFile(path) as archive:
         tag, _, version = archive.comment.partition(b"=")
     if tag == TAG:
-        VECTORS.check(version, path)
+        kind.check(version, path)

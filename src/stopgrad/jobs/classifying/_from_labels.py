@@ -49,7 +49,7 @@ def from_labels(inputs: Inputs, outputs: OutputFiles, classifier: str | Path | N
     metadata = ModelMetadata.of(source, known)
     outputs.check_maps(source)
     inference = inference_for(source)
-    embedded, predictions = inference.fit(known)
+    embedded, predictions = inference.fit(replace(known, audit=record.audit()))
     notes += inference.notes
     if changed := [
         name for name, now in _stamps_of_labelled(source, known).items() if now != stamps.get(name)

@@ -4,6 +4,7 @@ from typing import Any
 
 from stopgrad._utils.results import TableResult
 from stopgrad.classifiers.batches import BatchFigures
+from stopgrad.classifiers.checking import TableFigures
 from stopgrad.classifiers.trust import ClassFigures, Confusion, Estimate
 from stopgrad.jobs.classifying._shift import ShiftFigures
 from stopgrad.jobs.counts import Counts
@@ -12,8 +13,10 @@ from stopgrad.jobs.counts import Counts
 class Classified(TableResult):
     """A dictionary of figures, with the ``table`` of all images. A figure that is not valid is None."""
 
+    this_table: TableFigures | None
+    """With an audit: the share of the ``table`` that is right ``at_least``, and the work that is left."""
     accuracy: Estimate | None
-    """On the random sample: ``value``, the 95 % interval from ``low`` to ``high``, and that as ``text``."""
+    """For new images like these: ``value``, the 95 % interval from ``low`` to ``high``, and its ``text``."""
     headline: str | None
     """The accuracy as it should be quoted: only its interval, as long as that is wide."""
     verdict: str

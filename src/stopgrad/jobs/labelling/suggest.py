@@ -9,7 +9,9 @@ from stopgrad._utils.progress import display
 from stopgrad._utils.results import TableResult
 from stopgrad.adaptation.request import Names
 from stopgrad.classifiers import choice
-from stopgrad.classifiers.labels import CHOSEN, RANDOM
+from stopgrad.classifiers.audit import Audit
+from stopgrad.classifiers.checking import TableFigures
+from stopgrad.classifiers.labels import AUDITED, CHOSEN, RANDOM
 from stopgrad.classifiers.ridge import in_turns
 from stopgrad.data.files.storage import place_of
 from stopgrad.data.settings import NONE
@@ -20,10 +22,12 @@ from stopgrad.jobs.inputs import Data, Inputs, job
 from stopgrad.jobs.labelling._improvement import with_newest_run
 from stopgrad.jobs.labelling._new_run import new_run_for
 from stopgrad.jobs.labelling._pool import FIRST, drawable
+from stopgrad.jobs.labelling.checks import can_check, next_checks
 from stopgrad.jobs.labelling.commands import described
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.jobs.tables import check_table
 from stopgrad.labels.objects.arrays import LabelsLike
+from stopgrad.labels.record.known import KnownLabels
 from stopgrad.labels.tables.sheet import Sheet
 
 CANDIDATES, SECONDS = 3, 15.0
@@ -35,6 +39,8 @@ class Suggested(TableResult):
 
     chosen: list[str]
     random: list[str]
+    audit: list[str]
+    this_table: TableFigures | None
     ready: int
     out: str
 
@@ -45,6 +51,7 @@ def suggest(
     labels: LabelsLike = None, random: int = 0, device: str = "auto", quiet: bool = False,
     model: nn.Module | None = None,
     time: str | float | None = None, weights: Names = None, classifier: str | Path | None = None,
+    accuracy: float | None = None,
 ) -> Suggested:  # fmt: skip
     """Write the images to label next into a table, whose column ``label`` is for you to fill.
 
@@ -63,6 +70,8 @@ def suggest(
         weights: likewise.
         classifier: the saved classifier whose labels and classes the new ones add to, or "none". For other
             images than the run's, the default is the run's.
+        accuracy: such as 99. From 40 labels on, ask for the likeliest errors, and then for an ``audit`` of
+            random images, until ``this_table`` is shown to have so many percent right.
 
     Returns:
         The ids of the ``chosen`` and of the ``random`` images. The former are chosen among the ``ready``
@@ -74,6 +83,7 @@ def suggest(
     """
     path = check_table(out, (".csv",))
     _check(path, count, random, labels)
+    audit = None if accuracy is None else Audit(accuracy)
     with display(not quiet):
         inputs = Inputs.open(run, data, labels, device, model=model)
         if (new := new_run_for(run, inputs.data, device, time=time, weights=weights)) is not None:
@@ -87,28 +97,43 @@ def suggest(
         record = record.continued_in(path, keep=not afresh)
         earlier.begin(source, record, classifier, before)
         work = Labelling(replace(inputs, labels=path), record, source)
-        known = record.read()
-        teachers = in_turns(known.labels.index)[: choice.TEACHERS].numpy()
-        work.supply.fill(FIRST + CANDIDATES * count, teachers, SECONDS, among=known.labels.open)
-        pool = work.pool if work.pool.is_complete else work.supply.pool()
-        inside = known.take(pool.rows)
-        chosen = pool.rows[choice.choose(pool.space, inside.labels, inside.lots, count)]
-    drawn = choice.draw(known.labels, drawable(known, pool.unreadable), random + count - len(chosen))
-    rows = {CHOSEN: chosen.tolist(), RANDOM: drawn.tolist()}
+        known, figures = record.read(), None
+        if audit is not None and can_check(known):
+            rows, figures = next_checks(source, record, audit, count)
+        else:
+            rows = {CHOSEN: _chosen(work, known, count)}
+            random += count - len(rows[CHOSEN])
+    drawn = choice.draw(known.labels, drawable(known, work.supply.unreadable), random).tolist()
+    rows[RANDOM] = [row for row in drawn if not any(row in picked for picked in rows.values())]
     record.ask({row: asked for asked, picked in rows.items() for row in picked})
     about = described(work)
     notes = [*about["notes"], *known.notes]
-    if about["ready"] < about["images"]:
+    if audit is not None and figures is None:
+        notes.append(f"checking begins with {choice.BEFORE_RANDOM} labels of two classes or more")
+    if about["ready"] < about["images"] and figures is None:
         notes.append(f"chosen among {about['ready']:,} of {about['images']:,} images; each round embeds more")
     if new is not None:
         notes.append(f"the run for stopgrad classify is {new.out}")
     if afresh and not known.labels.known.all():
         notes.append("every image has a label already; these were chosen as if none had")
-    if len(chosen) + len(drawn) < count + random:
-        notes.append(f"only {len(chosen)} chosen and {len(drawn)} random images are left")
-    ids = {asked: [record.ids[row] for row in picked] for asked, picked in rows.items()}
-    table = {"id": ids[CHOSEN] + ids[RANDOM], "asked": [CHOSEN] * len(chosen) + [RANDOM] * len(drawn)}
-    return Suggested({**about, "out": str(path), **ids, "notes": notes}, table)
+    ids = {asked: [record.ids[row] for row in rows.get(asked, ())] for asked in (CHOSEN, AUDITED, RANDOM)}
+    if len(drawn) < random:
+        notes.append(f"only {len(ids[CHOSEN])} chosen and {len(drawn)} random images are left")
+    table = {
+        "id": [name for names in ids.values() for name in names],
+        "asked": [asked for asked, names in ids.items() for _ in names],
+    }
+    return Suggested({**about, "out": str(path), **ids, "this_table": figures, "notes": notes}, table)
+
+
+def _chosen(work: Labelling, known: KnownLabels, count: int) -> list[int]:
+    """Embed some more images, and return the rows that would teach most."""
+    teachers = in_turns(known.labels.index)[: choice.TEACHERS].numpy()
+    work.supply.fill(FIRST + CANDIDATES * count, teachers, SECONDS, among=known.labels.open)
+    pool = work.pool if work.pool.is_complete else work.supply.pool()
+    inside = known.take(pool.rows)
+    rows: list[int] = pool.rows[choice.choose(pool.space, inside.labels, inside.lots, count)].tolist()
+    return rows
 
 
 def _check(out: Path, count: int, random: int, labels: LabelsLike) -> None:

@@ -10,6 +10,7 @@ from scipy.sparse import coo_array
 from scipy.sparse.csgraph import connected_components
 from torch import Tensor
 
+from stopgrad.classifiers.audit import Audit
 from stopgrad.classifiers.earlier import UNDISCLOSED, added_to
 from stopgrad.classifiers.labels import Earlier, Ints, Labels, Mask
 from stopgrad.labels.interpreter import meanings, same
@@ -31,6 +32,7 @@ class KnownLabels:
         inherited: those of them that are in its networks, from training or from an earlier run.
         notes: what a user should know.
         batches: the lab or plate of each image, if it has one; None without batches.
+        audit: that of the table, where it has been read; see `Record.audit`.
     """
 
     labels: Labels
@@ -44,6 +46,7 @@ class KnownLabels:
     inherited: Mask
     notes: tuple[str, ...]
     batches: list[str | None] | None = None
+    audit: Audit | None = None
 
     def added_to(self, earlier: Earlier | None, whatever_classes: bool = False) -> "KnownLabels":
         """Return the same on top of the labels of other images, unless these answer another question."""
@@ -90,6 +93,7 @@ class KnownLabels:
             groups=None if self.groups is None else self.groups[torch.from_numpy(rows)],
             group_names=None if self.group_names is None else [self.group_names[row] for row in rows],
             batches=None if self.batches is None else [self.batches[row] for row in rows],
+            audit=self.audit and self.audit.take(rows),
             lots=self.lots[rows],
             later=self.later[rows],
             learned=self.learned[rows],

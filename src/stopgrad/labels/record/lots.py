@@ -39,15 +39,15 @@ class Draw(NamedTuple):
                 old_names, files, lots, later = (stored[key] for key in ("names", "files", "lots", "later"))
         except (OSError, KeyError, zipfile.BadZipFile) as error:
             raise UsageError(f"{file}: damaged; delete it, your labels are in the table") from error
-        earlier = _positions(names, old_names)
+        earlier = positions(names, old_names)
         if renamed or not np.isin(old_names, names).all():
-            by_file = _positions(_files(contents), files)
+            by_file = positions(_files(contents), files)
             earlier[np.isin(earlier, by_file)] = -1  # the image that had this name is elsewhere
             earlier = np.where(by_file >= 0, by_file, earlier)
         for former in _former_ids(contents.ids, renamed):  # copies are other files
             if (earlier >= 0).sum() >= min(len(names), len(old_names)):
                 break
-            by_path = _positions(lots_of(former), old_names)
+            by_path = positions(lots_of(former), old_names)
             earlier = np.where((earlier < 0) & ~np.isin(by_path, earlier), by_path, earlier)
         return cls(np.where(earlier >= 0, lots[earlier], names), (earlier < 0) | later[earlier])
 
@@ -73,7 +73,7 @@ def _files(contents: Contents) -> NDArray[np.float64]:
     return lots_of([str(contents.status(row).identity) for row in range(len(contents.ids))])
 
 
-def _positions(wanted: Iterable[float], among: NDArray[np.float64]) -> NDArray[np.int64]:
+def positions(wanted: Iterable[float], among: NDArray[np.float64] | NDArray[np.int64]) -> NDArray[np.int64]:
     """Return where each hash is, or -1 unless it is there exactly once."""
     counts = Counter(among.tolist())
     position = {value: at for at, value in enumerate(among.tolist()) if counts[value] == 1}

@@ -10,6 +10,7 @@ from threading import RLock
 import numpy as np
 import torch
 
+from stopgrad.classifiers.audit import Audit
 from stopgrad.classifiers.labels import CHOSEN, RANDOM, RESERVED, SKIPPED, Earlier, Entry, Labels, Mask
 from stopgrad.data.files.storage import Place, resolved
 from stopgrad.data.finding.data_names import folder_of
@@ -23,6 +24,7 @@ from stopgrad.labels.interpreter import same
 from stopgrad.labels.label_kinds import check_repeats
 from stopgrad.labels.objects.arrays import LabelsLike, is_in_memory
 from stopgrad.labels.record import sharing
+from stopgrad.labels.record.audit_file import read_audit, save_audit
 from stopgrad.labels.record.defaults import Defaults, is_copy
 from stopgrad.labels.record.folder import Folder
 from stopgrad.labels.record.groups import add_groups_of_run, batches_in, groupings_of, names_in
@@ -215,6 +217,16 @@ class Record:
                     changes[row] = Entry("", asked)
             self._write(said, changes)
 
+    def audit(self) -> Audit | None:
+        """Return the audit of the last table that has one."""
+        found = (read_audit(table.folder, self.images.part) for table in reversed(self._layers.tables))
+        return next(filter(None, found), None)
+
+    def save_audit(self, audit: Audit) -> None:
+        """Keep an audit with the table that is written."""
+        with self._changing():
+            save_audit(audit, self._layers.tables[-1].folder, self.images.part)
+
     def disputed(self) -> dict[int, Entry]:
         """Return the page's answer for the rows that an editor has changed too. `save` brings it back."""
         with self._threads:
@@ -254,6 +266,8 @@ class Record:
         other._continued = self._continued if keep and related else set()
         if keep and related:
             other._take_over(earlier, lines, self._layers.subfolders)
+            if (audit := self.audit()) is not None:
+                other.save_audit(audit)
         elif keep and lines:
             other._layers.notes.append(f"{path} has other classes, so your earlier labels were not added")
         return other

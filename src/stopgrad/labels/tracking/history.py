@@ -20,6 +20,7 @@ from stopgrad.stored.answers import Entry
 from stopgrad.stored.formats import CONFIRMED, KEY, RECORD, Format
 
 _RECORD, _CONFIRMED = "record.json", "confirmed.json"
+AUDIT_FILE = "audit.npz"
 LOTS = "lots.npz"
 """The file of the table's random sample."""
 KEYS = 10

@@ -24,7 +24,16 @@ from stopgrad.labels.tables.sheet import OF_MAPS, Sheet, as_text, csv_text, is_n
 from stopgrad.labels.tables.spreadsheet import GivenTable, clean
 from stopgrad.labels.tables.table_columns import heading
 from stopgrad.labels.tracking.content import Contents
-from stopgrad.labels.tracking.history import LOTS, History, Origin, Step, files_in, folder_beside, locked
+from stopgrad.labels.tracking.history import (
+    AUDIT_FILE,
+    LOTS,
+    History,
+    Origin,
+    Step,
+    files_in,
+    folder_beside,
+    locked,
+)
 from stopgrad.labels.tracking.lines import Line, Lines, group_column, of_any_table, of_sheet
 from stopgrad.labels.tracking.merging import merge
 from stopgrad.labels.tracking.placing import DECODED, Placed, Placer
@@ -320,8 +329,9 @@ class Table:
         earlier = History.read(folder := folder_beside(self.place.with_suffix(".csv")))
         if not history.images:
             history.origin = earlier.origin
-            with suppress(OSError):
-                shutil.copyfile(folder / LOTS, self.folder / LOTS)
+            for name in (LOTS, AUDIT_FILE):
+                with suppress(OSError):
+                    shutil.copyfile(folder / name, self.folder / name)
         history.images, history.names = earlier.images | history.images, earlier.names | history.names
         if earlier.confirmed:
             history.origin.kind = "classes"

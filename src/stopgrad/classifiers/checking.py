@@ -1,0 +1,216 @@
+"""The least work that shows a table to be accurate enough: which images to check, and when to audit.
+
+Checking the likeliest errors removes them. An audit only measures, and it is the shorter the fewer errors are
+left. So images are checked as long as each one saves more than one draw of the audit. The confidences steer
+this, but the statement about the table does not depend on them.
+
+Shapes: N images.
+"""
+
+import math
+from dataclasses import dataclass
+from functools import cached_property
+from typing import TypedDict
+
+import numpy as np
+from numpy.typing import NDArray
+from scipy.special import rel_entr, softmax
+
+from stopgrad.classifiers.audit import RISK, Audit, Draws, FixedTable
+from stopgrad.classifiers.choice import BEFORE_RANDOM
+from stopgrad.classifiers.labels import Ints, Labels
+
+Floats = NDArray[np.float64]
+
+CHECK, AUDIT, DONE = "check", "audit", "done"
+"""The stages of the work."""
+TRUSTED = 2.0
+"""The confidences count as much as an audit that has found so many errors."""
+OVERHEAD = 1.0
+"""What the logarithm of the evidence loses because the audit does not know the number of errors."""
+FEWEST_CHECKS = 0.05
+"""Share of the remaining work below which checking is not worth another round."""
+
+
+class TableFigures(TypedDict):
+    """What is known about the delivered table. Shares are from 0 to 1, and take the labels as true."""
+
+    goal: float
+    """The accuracy that was asked for."""
+    at_least: float
+    """The share of right classes, with 95 % confidence."""
+    text: str
+    """The same as a sentence."""
+    stage: str
+    """"check", "audit" or "done"."""
+    audited: int
+    """Number of random images that the bound rests on."""
+    to_check: int
+    """Estimated number of likely errors that are still to be looked at."""
+    to_audit: int
+    """The same for random images."""
+
+
+def has_enough(labels: Labels) -> bool:
+    """Whether the labels are enough to tell where the errors are."""
+    return len(labels.classes) > 1 and bool(labels.known.sum() >= BEFORE_RANDOM or labels.known.all())
+
+
+@dataclass(frozen=True, eq=False)
+class Checking:
+    """The work towards the accuracy ``goal``, with the classes and confidences (N,) of the latest fit."""
+
+    labels: Labels
+    predicted: Ints
+    confidence: Floats
+    goal: float
+    audit: FixedTable | None = None
+
+    @classmethod
+    def of(cls, labels: Labels, predicted: Ints, confidence: Floats, audit: Audit) -> "Checking":
+        """Return the work that an audit still needs."""
+        return cls(labels, predicted, confidence, audit.accuracy, audit.table)
+
+    def ask(self, count: int, audit: Audit) -> tuple[Ints, TableFigures]:
+        """Return up to ``count`` rows to look at next, and the figures. Any draws are added to ``audit``."""
+        figures = self.figures()
+        if figures["stage"] != AUDIT:
+            return self.likeliest_errors(min(count, figures["to_check"])), figures
+        audit.table = self.with_draws(count, audit.random)
+        return audit.table.waiting(self.labels)[:count], figures
+
+    @cached_property
+    def delivered(self) -> Ints:
+        """The class (N,) of each image in the table."""
+        if self.audit is None:
+            return np.where(self.labels.known, self.labels.index, self.predicted)
+        return self.audit.delivered(self.labels, self.predicted)
+
+    @cached_property
+    def chance_wrong(self) -> Floats:
+        """The chance (N,) that a delivered class is wrong, by the confidence alone."""
+        doubt = np.maximum(1 - self.confidence, 1e-9)
+        chances = np.where(self.delivered == self.predicted, doubt, np.maximum(doubt, self.confidence))
+        return np.where(self.labels.known, 0, chances)
+
+    @property
+    def delivered_confidence(self) -> Floats:
+        """The confidence (N,) in the delivered classes of the images without a label."""
+        return np.where(self.delivered == self.predicted, self.confidence, 1 - self.chance_wrong)
+
+    def figures(self) -> TableFigures:
+        """Return the statement about the table, and the work that is left."""
+        at_least = 1 - self._most_errors / len(self.predicted)
+        checks, draws = self._plan
+        return TableFigures(
+            goal=self.goal,
+            at_least=at_least,
+            text=f"at least {_rounded_down(at_least)} % right, with {100 * (1 - RISK):g} % confidence",
+            stage=self.stage,
+            audited=0 if self._draws is None else len(self._draws.pool),
+            to_check=checks,
+            to_audit=draws,
+        )
+
+    @property
+    def stage(self) -> str:
+        """What comes next."""
+        checks, draws = self._plan
+        if not checks + draws:
+            return DONE
+        is_begun = self.audit and not self._is_outdated and len(self.audit.waiting(self.labels))
+        return CHECK if checks > FEWEST_CHECKS * (checks + draws) and not is_begun else AUDIT
+
+    def likeliest_errors(self, count: int) -> Ints:
+        """Return the rows of up to ``count`` images to check, the likeliest error first."""
+        return self._order[self.labels.open[self._order]][:count]
+
+    def with_draws(self, count: int, random: np.random.Generator) -> FixedTable:
+        """Return the audit in which ``count`` images wait for an answer, or fewer if that is enough."""
+        audit = self.audit
+        if audit is None or self._is_outdated:
+            audit = FixedTable.begin(self.labels, self.predicted, audit)
+        more = min(count, self._plan[1]) - len(audit.waiting(self.labels))
+        return audit.draw(self.labels, max(more, 0), random)
+
+    @property
+    def _allowed(self) -> int:
+        return math.floor((1 - self.goal) * len(self.predicted) + 1e-9)
+
+    @cached_property
+    def _draws(self) -> Draws | None:
+        return None if self.audit is None else self.audit.draws(self.labels)
+
+    @cached_property
+    def _most_errors(self) -> int:
+        return int((~self.labels.known).sum()) if self.audit is None else self.audit.most_errors(self.labels)
+
+    @cached_property
+    def _order(self) -> Ints:
+        """The images without a label. Those that the audit does not cover come first."""
+        uncovered = False if self._draws is None or self._is_outdated else ~self._draws.covered
+        chances = self._afresh.chance_wrong if self._is_outdated else self.chance_wrong
+        rows = np.flatnonzero(~self.labels.known)
+        return rows[np.argsort(-(chances + uncovered)[rows], kind="stable")]
+
+    @cached_property
+    def _afresh(self) -> "Checking":
+        """The same with a new audit of the latest classes."""
+        audit = FixedTable.begin(self.labels, self.predicted, self.audit)
+        return Checking(self.labels, self.predicted, self.confidence, self.goal, audit)
+
+    @cached_property
+    def _is_outdated(self) -> bool:
+        """Whether a new audit is clearly less work, as after many images were added."""
+        if self.audit is None or not len(self.audit.drawn) or self._most_errors <= self._allowed:
+            return self.audit is not None and not np.array_equal(self.delivered, self._afresh.delivered)
+        if (self.audit.fixed(self.labels) < 0).all():
+            return True
+        return 1.5 * sum(self._afresh._least_work) < sum(self._least_work)
+
+    @cached_property
+    def _plan(self) -> tuple[int, int]:
+        if self._most_errors <= self._allowed:
+            return 0, 0
+        return (self._afresh if self.audit is None or self._is_outdated else self)._least_work
+
+    @cached_property
+    def _least_work(self) -> tuple[int, int]:
+        """The numbers of images to check and to draw whose sum is least, for the present audit."""
+        assert self.audit is not None
+        draws, is_open = self.audit.draws(self.labels), self.labels.open
+        uncovered = ~self.labels.known & ~draws.covered
+        allowed = self._allowed - int((uncovered & ~is_open).sum())
+        chances = self.chance_wrong * _correction(draws, float(self.chance_wrong[draws.covered].sum()))
+        ordered = np.sort(chances[draws.covered & is_open])[::-1]
+        errors = chances[draws.covered].sum() - np.append(0, ordered.cumsum())  # after so many checks
+        pool = draws.covered.sum() - np.arange(len(errors))
+        needed = OVERHEAD - math.log(self.audit.risk) - draws.evidence(max(allowed, 0) + 1)[-1]
+        sizes = _sample_sizes(errors.clip(min=0), allowed + 1, pool, max(needed, OVERHEAD))
+        checks = int(np.argmin(np.arange(len(sizes)) + sizes))
+        if allowed < 0 or np.isinf(sizes[checks]):  # too many images were skipped
+            return int(is_open.sum()), 0
+        return checks + int((uncovered & is_open).sum()), math.ceil(sizes[checks])
+
+
+def _correction(draws: Draws, expected: float) -> float:
+    """Return the factor by which the draws correct the ``expected`` errors: its mean under a gamma prior."""
+    factors = np.geomspace(0.02, 50, 100)
+    chances = np.stack([draws.chances(factor * expected) for factor in factors]).clip(min=1e-12)
+    likelihood = np.log(np.where(draws.wrong, chances, 1 - chances)).sum(1)
+    return float(softmax(likelihood + TRUSTED * (np.log(factors) - factors)) @ factors)
+
+
+def _sample_sizes(errors: Floats, too_many: int, pool: Ints, evidence: float) -> Floats:
+    """Return how many draws usually give some ``evidence`` against ``too_many`` errors, in each case."""
+    true, feared = (np.clip(count / np.maximum(pool, 1), 0, 1 - 1e-9) for count in (errors, too_many))
+    with np.errstate(divide="ignore"):
+        endless = evidence / np.where(
+            true < feared, rel_entr(true, feared) + rel_entr(1 - true, 1 - feared), 0
+        )
+    sizes = pool * -np.expm1(-endless / np.maximum(pool, 1))  # a drawn image leaves the pool
+    return np.where(pool < too_many, 0, np.where(true < feared, sizes, np.inf))
+
+
+def _rounded_down(share: float) -> str:
+    return f"{math.floor(1000 * share + 1e-9) / 10:g}"

@@ -1,0 +1,208 @@
+"""The bound on a table's errors, and the way to it."""
+
+import pickle
+from dataclasses import replace
+from itertools import permutations
+
+import numpy as np
+import pytest
+
+import stopgrad as sg
+from stopgrad.classifiers.audit import RISK, Draws, FixedTable
+from stopgrad.classifiers.checking import AUDIT, CHECK, DONE, Checking
+from stopgrad.classifiers.labels import CHOSEN, CONFIRMED, SKIPPED, Labels
+
+CLASSES = ("a", "b", "c")
+
+
+def answered(labels, rows, truth, asked=CHOSEN):
+    index, how = labels.index.copy(), labels.asked.astype("U9")
+    index[rows], how[rows] = np.asarray(truth)[rows], asked
+    return replace(labels, index=index, asked=how)
+
+
+def folder(count, errors, seed=0):
+    """Return the truth, six labels, and predictions of which some are wrong."""
+    random, truth = np.random.default_rng(seed), np.arange(count) % 3
+    predicted = truth.copy()
+    wrong = 6 + random.choice(count - 6, errors, replace=False)
+    predicted[wrong] = (truth[wrong] + 1) % 3
+    nothing = Labels(CLASSES, np.full(count, -1), np.full(count, ""))
+    return truth, answered(nothing, np.arange(6), truth), predicted
+
+
+def audited(count, errors, draws, seed=0):
+    truth, labels, predicted = folder(count, errors, seed)
+    audit = FixedTable.begin(labels, predicted).draw(labels, draws, np.random.default_rng(seed))
+    return truth, answered(labels, audit.drawn, truth), predicted, audit
+
+
+@pytest.mark.parametrize("errors", [1, 2, 4])
+def test_the_evidence_against_the_truth_has_a_mean_of_at_most_one(errors):
+    """Over all orders of the draws, which is what makes the bound valid at any time."""
+    count, drawn, evidence = 7, 3, []
+    for order in permutations(range(count), drawn):
+        wrong = np.array(order) < errors
+        draws = Draws(
+            count - np.arange(drawn), wrong[::-1].cumsum()[::-1], wrong, np.ones(count - drawn, bool)
+        )
+        evidence.append(np.exp(draws.evidence(errors - wrong.sum())))
+    assert np.mean(evidence, 0) == pytest.approx(1)
+
+
+def test_the_bound_holds_for_a_user_who_looks_after_each_round_and_checks_in_between():
+    risk, users, failures = 0.4, 50, 0  # a large risk, so that few users show that it is used
+    for seed in range(users):
+        truth, labels, predicted = folder(600, 20, seed)
+        random, audit = np.random.default_rng(seed), FixedTable.begin(labels, predicted)
+        for _ in range(4):
+            audit = audit.draw(labels, 40, random)
+            labels = answered(labels, audit.drawn, truth)
+            labels = answered(labels, np.flatnonzero(~labels.known & (predicted != truth))[:2], truth)
+            if audit.draws(labels).most_errors(risk) < (audit.delivered(labels, predicted) != truth).sum():
+                failures += 1
+                break
+    assert risk / 4 < failures / users <= risk
+
+
+def test_a_flawless_sample_gives_nearly_the_rule_of_three():
+    _, labels, _, audit = audited(100_000, 0, 300)
+    assert 3 / 300 < audit.most_errors(labels) / 100_000 < 5 / 300
+
+
+def test_a_corrected_error_lowers_the_bound_by_one():
+    truth, labels, predicted, audit = audited(2000, 20, 300)
+    row = np.flatnonzero(~labels.known & (predicted != truth))[:1]
+    assert audit.most_errors(answered(labels, row, truth)) == audit.most_errors(labels) - 1
+
+
+def test_only_blind_answers_are_evidence():
+    truth, labels, predicted = folder(2000, 0)
+    audit = FixedTable.begin(labels, predicted).draw(labels, 300, np.random.default_rng(0))
+    confirmed = answered(labels, audit.drawn, truth, CONFIRMED)
+    assert audit.most_errors(confirmed) == 2000 - 306
+    all_answered = answered(labels, audit.drawn, truth)
+    skipping = answered(all_answered, audit.drawn[:100:10], np.full(2000, -1), SKIPPED)
+    assert audit.most_errors(skipping) > 2 * audit.most_errors(all_answered)
+
+
+def test_draws_that_still_wait_cost_nothing():
+    _, labels, _, audit = audited(2000, 5, 300)
+    assert audit.draw(labels, 500, np.random.default_rng(1)).most_errors(labels) == audit.most_errors(labels)
+
+
+def test_a_label_that_is_taken_back_counts_as_an_error():
+    truth, labels, predicted = folder(2000, 5)
+    labels = answered(labels, np.arange(40), truth)
+    audit = FixedTable.begin(labels, predicted).draw(labels, 300, np.random.default_rng(0))
+    labels = answered(labels, audit.drawn, truth)
+    assert audit.most_errors(answered(labels, [0], np.full(2000, -1))) == audit.most_errors(labels) + 1
+
+
+def test_the_table_keeps_its_classes_when_the_classifier_changes_or_they_are_renamed_and_merged():
+    _, labels, predicted, audit = audited(300, 0, 50)
+    assert (audit.delivered(labels, np.zeros(300, int)) == predicted).all()
+    merged = Labels(("x", "b"), np.array([0, 1, 1, -1])[labels.index], labels.asked)
+    assert (audit.delivered(merged, np.zeros(300, int)) == np.minimum(predicted, 1)).all()
+    assert audit.most_errors(merged) == audit.most_errors(labels)
+
+
+def test_all_audits_together_keep_the_risk():
+    _, labels, predicted, audit = audited(300, 0, 5)
+    assert FixedTable.begin(labels, predicted, FixedTable.begin(labels, predicted)).number == 0
+    assert FixedTable.begin(labels, predicted, audit).number == 1
+    assert 0.99 * RISK < sum(replace(audit, number=number).risk for number in range(1000)) <= RISK
+
+
+def finished(truth, labels, predicted, confidence, goal, audit=None):
+    """Answer all that is asked. Return the last state, and the stages on the way."""
+    random, stages = np.random.default_rng(0), []
+    while (work := Checking(labels, predicted, confidence, goal, audit)).stage != DONE:
+        stages.append(work.stage)
+        if work.stage == CHECK:
+            rows = work.likeliest_errors(50)
+        else:
+            rows = (audit := work.with_draws(50, random)).waiting(labels)
+        assert len(rows)
+        labels = answered(labels, rows, truth)
+    return work, stages
+
+
+def calibrated(count, seed=0):
+    """Return a folder in which a tenth of the images are hard, with true confidences."""
+    truth, labels, _ = folder(count, 0)
+    random = np.random.default_rng(seed)
+    confidence = np.where(random.random(count) < 0.1, 0.6, 0.998)
+    return truth, labels, np.where(random.random(count) < confidence, truth, (truth + 1) % 3), confidence
+
+
+def test_the_hard_images_are_checked_first_and_the_estimate_of_the_work_is_near():
+    truth, labels, predicted, confidence = calibrated(8000)
+    first = Checking(labels, predicted, confidence, 0.99).figures()
+    work, stages = finished(truth, labels, predicted, confidence, 0.99)
+    assert (stages[0], stages[-1]) == (CHECK, AUDIT)
+    assert (work.delivered == truth).mean() >= work.figures()["at_least"] >= 0.99
+    assert work.figures()["text"] == "at least 99 % right, with 95 % confidence"
+    assert work.labels.known.sum() == pytest.approx(first["to_check"] + first["to_audit"], rel=0.25)
+    assert work.labels.known.sum() < 1700
+
+
+def test_confidences_that_know_nothing_cost_work_but_give_no_false_statement():
+    truth, labels, predicted = folder(1000, 100)
+    work, _ = finished(truth, labels, predicted, np.full(1000, 0.9999), 0.99)
+    assert (work.delivered == truth).mean() >= work.figures()["at_least"] >= 0.99
+
+
+def test_all_right_takes_every_image():
+    truth, labels, predicted = folder(200, 3)
+    work, _ = finished(truth, labels, predicted, np.full(200, 0.99), 1.0)
+    assert (work.delivered == truth).all()
+
+
+@pytest.mark.parametrize(("added", "number"), [(40, 0), (4000, 1)])
+def test_few_added_images_are_checked_and_many_get_a_new_audit(added, number):
+    truth, labels, predicted = folder(4000 + added, 0)
+    confidence = np.full(4000 + added, 0.9995)
+    first = Labels(CLASSES, labels.index[:4000], labels.asked[:4000])
+    work, _ = finished(truth[:4000], first, predicted[:4000], confidence[:4000], 0.99)
+    audit = work.audit.take(np.append(np.arange(4000), np.full(added, -1)))
+    labels = answered(labels, np.flatnonzero(work.labels.known), truth)
+    assert Checking(labels, predicted, confidence, 0.99, audit).figures()["at_least"] < 0.99
+    work, _ = finished(truth, labels, predicted, confidence, 0.99, audit)
+    assert work.audit.number == number
+    assert work.labels.known.sum() - labels.known.sum() < (60 if added == 40 else 1000)
+
+
+def test_skipped_images_that_make_the_goal_impossible_end_the_work():
+    _, labels, predicted = folder(100, 0)
+    labels = answered(labels, np.arange(6, 100), np.full(100, -1), SKIPPED)
+    figures = Checking(labels, predicted, np.full(100, 0.9), 0.99).figures()
+    assert (figures["stage"], figures["at_least"]) == (DONE, pytest.approx(0.06))
+
+
+def test_labels_of_another_question_get_none_of_the_fixed_classes():
+    _, labels, _, audit = audited(300, 0, 50)
+    other = answered(labels, np.flatnonzero(labels.known), np.arange(300) // 3 % 3)
+    assert (audit.delivered(other, np.zeros(300, int))[~other.known] == 0).all()
+    assert audit.most_errors(other) == (~other.known).sum()
+
+
+def test_the_estimator_goes_from_no_label_to_a_statement():
+    random = np.random.default_rng(0)
+    truth = random.integers(3, size=700)
+    vectors, y = 2.6 * np.eye(8)[truth] + random.normal(size=(700, 8)), np.full(700, -1)
+    classifier, audit = sg.Classifier(), sg.Audit(95, seed=0)
+    while len(rows := classifier.suggest(vectors, y, count=50, audit=audit)):
+        y[rows], audit = truth[rows], pickle.loads(pickle.dumps(audit))
+    figures = classifier.fit(vectors, y, audit=audit).figures_["this_table"]
+    assert (classifier.transduction_ == truth).mean() >= figures["at_least"] >= 0.95
+    assert figures["audited"] > 0
+    assert (y >= 0).mean() < 0.5
+    with pytest.raises(ValueError, match="same rows in the same order"):
+        classifier.fit(vectors[::-1], y[::-1], audit=audit)
+
+
+@pytest.mark.parametrize("accuracy", [0, 0.3, 9.9, 101, float("nan")])
+def test_an_accuracy_that_cannot_be_meant_is_refused(accuracy):
+    with pytest.raises(ValueError, match="such as 99"):
+        sg.Audit(accuracy)

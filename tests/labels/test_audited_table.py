@@ -1,0 +1,82 @@
+"""`label --suggest --accuracy`, and what becomes of its statement on later days."""
+
+import shutil
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+import stopgrad as sg
+
+from ..prepared import draw
+from .conftest import copy_by_zip, fill, read, table_of, write
+
+COUNT = 400
+
+
+def kind(number):
+    return "abc"[number % 3]
+
+
+def images(folder, numbers, seed=0):
+    noise = np.random.default_rng(seed).normal(0, 20, (len(numbers), 48))
+    looks = 100 + 75 * np.eye(48)[np.array(numbers) % 3] + noise
+    return draw(folder, {f"{i}.png": look.clip(0, 255) for i, look in zip(numbers, looks, strict=True)})
+
+
+def ask(out="labels.csv", labels="labels.csv"):
+    return sg.suggest("run", 60, out, labels=labels, accuracy=90, quiet=True)
+
+
+def statement(run="run", labels="labels.csv"):
+    return sg.classify(run, labels=labels, quiet=True)["this_table"]
+
+
+@pytest.fixture
+def finished(prepared):
+    prepared(images("data", range(COUNT)), "run", workers=0)
+    table_of(range(45), kind)
+    stages = []
+    while (figures := ask()["this_table"])["stage"] != "done":
+        stages.append(figures["stage"])
+        fill("labels.csv", kind)
+    assert stages[-1] == "audit"
+    return figures
+
+
+def test_the_delivered_table_has_the_stated_accuracy_wherever_it_goes(finished, stopgrad):
+    printed = stopgrad("classify", "run", "--out", "classes.csv").out
+    assert f"this table       {finished['text']}, from {finished['audited']} random images" in printed
+    right = [row["class"] == kind(int(Path(row["id"]).stem)) for row in read("classes.csv")]
+    assert np.mean(right) >= finished["at_least"] >= 0.9
+    assert sum(row["asked"] == "audit" for row in read("labels.csv")) == finished["audited"]
+    command = ("label", "run", "--suggest", "9", "--accuracy", "90", "--out", "next.csv")
+    assert "Nothing is left to check" in stopgrad(*command).out
+    assert statement(labels="next.csv")["at_least"] == finished["at_least"]
+
+    write("labels.csv", [row | {"label": row["label"].replace("a", "z")} for row in read("labels.csv")])
+    unlabelled = sorted({f"{i}.png" for i in range(COUNT)} - {row["id"] for row in read("labels.csv")})
+    Path("data", unlabelled[0]).rename("data/renamed.png")
+    copy_by_zip(Path.cwd(), moved := Path.cwd().with_name(f"{Path.cwd().name}-moved"))
+    shutil.rmtree("data")
+    assert statement(moved / "run", moved / "labels.csv")["at_least"] == finished["at_least"]
+
+
+def test_added_and_replaced_images_count_as_wrong_until_they_are_checked(finished):
+    unlabelled = sorted(set(range(COUNT)) - {int(Path(row["id"]).stem) for row in read("labels.csv")})
+    new = [*unlabelled[:4], *range(COUNT, COUNT + 6)]
+    images("data", new, seed=1)
+    errors = round((1 - finished["at_least"]) * COUNT)
+    assert statement()["at_least"] == pytest.approx(1 - (errors + 10) / (COUNT + 6))
+    asked = sg.suggest("run", 10, "labels.csv", accuracy=100 * finished["at_least"], quiet=True)
+    assert set(asked["chosen"]) == {f"{i}.png" for i in new}
+
+
+def test_unanswered_draws_are_asked_again_and_few_labels_get_the_usual_choice(prepared):
+    prepared(images("data", range(COUNT)), "run", workers=0)
+    first = ask(labels=None)
+    assert (first["this_table"], len(first["chosen"])) == (None, 60)
+    while not (asked := fill("labels.csv", kind) or ask())["audit"]:
+        pass
+    assert ask()["audit"] == asked["audit"]
+    assert statement()["audited"] == 0
