@@ -97,7 +97,7 @@ class Store extends EventTarget {
       this.#take(state);
       this.#shown = { ...this.state };
       const labels = ["revision", "listing", "fault"].some((key) => before[key] !== this.state[key]);
-      if (labels) this.error = "";
+      if (labels) Object.assign(this, { said: "", error: "" });
       if (labels || before.version !== state.version) this.emit("outside", { labels, files: before.listing !== state.listing });
     }
     this.emit("change");
