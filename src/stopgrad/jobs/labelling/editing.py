@@ -181,14 +181,14 @@ class Editor:
                 return target[-1], f"{verb}: {target[-1].words}."
             if not source or source[-1].number != number:
                 raise Conflict("Nothing was changed, because another tab has gone on. Look again.")
-            edit, way, row_of = source[-1], slice(None, None, -1 if back else 1), work.record.row_of
+            edit, row_of = source[-1], work.record.row_of
             entries = {
-                image: (both[way][0], both[way][1])
-                for image, both in edit.entries.items()
+                image: (new, old) if back else (old, new)
+                for image, (old, new) in edit.entries.items()
                 if image in row_of and work.stamp(row_of[image]) == edit.stamps[image]
             }
             changes, before = _applicable(work, entries)
-            now, then = edit.orders[way]
+            now, then = edit.orders[::-1] if back else edit.orders
             self._note_restored(work)
             if changes:
                 work.record.save(changes, before, then if work.record.class_order() == now else None, True)
