@@ -83,7 +83,7 @@ def test_each_class_with_two_groups_is_both_tested_and_learned(seed):
     assert np.array_equal(held & (index == 2), np.isin(groups, groups[held]) & (index == 2))
 
 
-@pytest.mark.parametrize("asked", ["", "chosen", "confirmed"])
+@pytest.mark.parametrize("asked", ["", "chosen"])
 def test_withheld_labels_give_an_accuracy_that_names_the_untested_class(asked):
     index = np.where(ROWS < 70, np.where(ROWS < 20, ROWS % 2, ROWS % 3), -1)
     labels, predicted = Labels(("a", "b", "c"), index, np.full(COUNT, asked)), np.where(ROWS < 2, 2, index)
@@ -92,6 +92,8 @@ def test_withheld_labels_give_an_accuracy_that_names_the_untested_class(asked):
     assert figures["verdict"].startswith(f"{figures['cross_validated']['text']} on 20 labels")
     assert "No label of c could be tested" in figures["verdict"]
     assert "could be tested" not in assess(labels, predicted, unseen=ROWS != 69)["verdict"]
+    confirmed = Labels(labels.classes, index, np.full(COUNT, "confirmed"))
+    assert assess(confirmed, predicted, unseen=(ROWS < 20) | (ROWS >= 70))["cross_validated"] is None
 
 
 def test_the_teacher_knows_neither_withheld_labels_nor_their_classes():

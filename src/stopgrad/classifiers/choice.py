@@ -21,6 +21,7 @@ from stopgrad.classifiers.held_out import solve_classes, with_best_locality
 from stopgrad.classifiers.labels import CHOSEN, GIVEN, RANDOM, RESERVED, SKIPPED, Ints, Labels
 from stopgrad.classifiers.model import lead
 from stopgrad.classifiers.ridge import in_turns
+from stopgrad.classifiers.sample import undrawn
 from stopgrad.classifiers.space import ANCHORS, Space
 from stopgrad.classifiers.trust import FEWEST
 
@@ -55,8 +56,10 @@ def choose(space: Space, labels: Labels, lots: Lots, count: int) -> Ints:
 
 
 def draw(labels: Labels, lots: Lots, count: int) -> Ints:
-    """Return the next ``count`` images of the random sample."""
-    rows = np.flatnonzero(labels.open & (lots < RESERVED))
+    """Return the next ``count`` images of the random sample. They may have a label that was confirmed."""
+    if labels.known.all():
+        return np.empty(0, np.int64)
+    rows = np.flatnonzero(undrawn(labels) & (lots < RESERVED))
     return rows[np.argsort(lots[rows])[:count]]
 
 

@@ -51,6 +51,7 @@ class Fit(NamedTuple):
     is_calibrated: bool
     """False if the encoder has learned nearly all labels for good, or if copies connect most groups. The
     confidence is then kept low."""
+    held: HeldOut
     groups: Tensor | None = None
     """(N,), see `joined_groups`."""
 
@@ -104,6 +105,7 @@ def fit_from(labels: Labels, held: HeldOut) -> Fit:
         by_groups=_by_groups(labels, held),
         curve_within=within,
         is_calibrated=_can_calibrate(fair),
+        held=held,
         groups=held.groups,
     )
 

@@ -74,6 +74,8 @@ class HeldOut(NamedTuple):
     """If copies of an image are labelled: the same with only one of them. It stands for new images."""
     most_joined: bool = False
     """Whether copies connect most groups with labels, so that no score stands for a new group."""
+    by_folds: Callable[[Tensor], Tensor] | None = None
+    """Returns the scores (L, T) from the labels of other folds (L,)."""
 
 
 def space_for(
@@ -225,6 +227,7 @@ def _held_out(
     solution = task.solved(queries)
     truth = torch.from_numpy(labels.index)[rows]
     held = HeldOut(space, rows, solution, solution.left_out, torch.from_numpy(unseen)[rows], groups=groups)
+    held = held._replace(by_folds=lambda fold: task.by_folds(fold, queries))
     apart, fold = task, None if groups is None else group_folds(truth, groups[rows])
     if groups is not None and labels.earlier is not None and labels.earlier.shares_groups:
         apart = _Task.of(space, replace(labels, earlier=None), rows)  # they would give the group away

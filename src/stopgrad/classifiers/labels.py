@@ -12,6 +12,7 @@ from stopgrad.stored.answers import ASKED as ASKED
 from stopgrad.stored.answers import AUDITED as AUDITED
 from stopgrad.stored.answers import CHOSEN as CHOSEN
 from stopgrad.stored.answers import CONFIRMED as CONFIRMED
+from stopgrad.stored.answers import DIRECTED as DIRECTED
 from stopgrad.stored.answers import GIVEN as GIVEN
 from stopgrad.stored.answers import RANDOM as RANDOM
 from stopgrad.stored.answers import SKIPPED as SKIPPED
@@ -65,6 +66,11 @@ class Labels:
     def open(self) -> Mask:
         """Which images are neither labelled nor skipped."""
         return np.asarray(~self.known & (self.asked != SKIPPED))
+
+    @property
+    def blind(self) -> Mask:
+        """Which images got their label in a random draw of any kind, and without seeing a class."""
+        return np.asarray(self.known & np.isin(self.asked, (RANDOM, AUDITED, DIRECTED)))
 
     def entries(self) -> dict[int, Entry]:
         """Return what `of` takes."""

@@ -122,19 +122,26 @@ class Model(nn.Module):
 
     def forward(self, vectors: Tensor) -> tuple[Tensor, ...]:
         """Return the `outputs`."""
+        return self._scored(vectors)[:-1]
+
+    def _scored(self, vectors: Tensor) -> tuple[Tensor, ...]:
         centred = vectors - self.mean
         scores, cosines = self._scores_and_cosines(centred)
         unfamiliar = self.excess(centred, cosines).amax(1) > 0
         if not self.classes:
             scale, mean, half = self.calibration.unbind()
             value = scale * scores[:, 0] + mean
-            return value, value - half, value + half, unfamiliar
-        return scores.argmax(1), self.confidence(lead(scores)), unfamiliar
+            return value, value - half, value + half, unfamiliar, scores
+        return scores.argmax(1), self.confidence(lead(scores)), unfamiliar, scores
 
     def predict(self, vectors: Tensor) -> dict[str, Tensor]:
         """Return the `outputs` by name, for any number of vectors."""
-        columns = zip(*map(self, vectors.split(BATCH)), strict=True)
-        return {name: torch.cat(column) for name, column in zip(self.outputs, columns, strict=True)}
+        return self.predict_with_scores(vectors)[0]
+
+    def predict_with_scores(self, vectors: Tensor) -> tuple[dict[str, Tensor], Tensor]:
+        """Return `predict` and `scores`, at the cost of one."""
+        *columns, scores = map(torch.cat, zip(*map(self._scored, vectors.split(BATCH)), strict=True))
+        return dict(zip(self.outputs, columns, strict=True)), scores
 
 
 def lead(scores: Tensor) -> Tensor:

@@ -2,6 +2,7 @@
 
 The sample is the start of a random order of the images, that of their lots. Images that are added later take
 random places in this order. They open gaps in the sample, and once these are labelled it is random again.
+So do labels that were confirmed in bulk: their images are asked for again, without showing a class.
 """
 
 from typing import NamedTuple
@@ -9,7 +10,7 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from stopgrad.classifiers.labels import GIVEN, RANDOM, RESERVED, Labels, Mask
+from stopgrad.classifiers.labels import CONFIRMED, GIVEN, RANDOM, RESERVED, Labels, Mask
 from stopgrad.evaluation.intervals import Interval
 
 GAPS = 0.1
@@ -29,16 +30,17 @@ class RandomSample(NamedTuple):
     def of(cls, labels: Labels, lots: NDArray[np.float64] | None, later: Mask | None) -> "RandomSample":
         """Find the sample. ``later`` (N,) marks the images that came after it was begun."""
         random, eligible = labels.labelled_as(RANDOM), ~labels.labelled_as(GIVEN)
-        left = None if lots is None else int((labels.open & (lots < RESERVED)).sum())
+        left = None if lots is None else int((undrawn(labels) & (lots < RESERVED)).sum())
         if not random.any():
             return cls(random, left=left)
         if lots is None or lots[random].max() >= RESERVED:
             blank = ~labels.known & (labels.asked == RANDOM)
             return cls(random, max(int(blank.sum()), _still_due(random, eligible, later)))
-        # However they got their labels: to leave out those that were easy to confirm would be a selection.
+        # Those that were easy to confirm belong to it too: to leave them out would be a selection.
         drawn = eligible & (lots <= lots[random].max())
         skipped = drawn & ~labels.open & ~labels.known
-        return cls(drawn & labels.known, int((drawn & labels.open).sum()), int(skipped.sum()), left)
+        waiting = drawn & undrawn(labels)
+        return cls(drawn & labels.known & ~waiting, int(waiting.sum()), int(skipped.sum()), left)
 
     @property
     def size(self) -> int:
@@ -54,6 +56,11 @@ class RandomSample(NamedTuple):
         """Return the interval of a share that holds whatever the missing answers would have been."""
         answered = self.size / (self.size + self.waiting + self.skipped)
         return Interval(share.value, answered * share.low, 1 - answered * (1 - share.high))
+
+
+def undrawn(labels: Labels) -> Mask:
+    """Return the images (N,) that the sample asks for when their turn comes."""
+    return labels.open | labels.labelled_as(CONFIRMED)
 
 
 def _still_due(random: Mask, eligible: Mask, later: Mask | None) -> int:

@@ -16,7 +16,7 @@ from torch import Tensor
 
 from stopgrad.classifiers._group_weights import group_weights, weighted_mean
 from stopgrad.classifiers.held_out import in_unseen_groups
-from stopgrad.classifiers.labels import GIVEN, Ints, Labels, Mask
+from stopgrad.classifiers.labels import CONFIRMED, GIVEN, Ints, Labels, Mask
 from stopgrad.classifiers.model import Model
 from stopgrad.classifiers.sample import RandomSample
 from stopgrad.classifiers.shares import estimate_shares
@@ -112,6 +112,7 @@ def assess(
     given = _Test(labels, apart, labels.labelled_as(GIVEN) & scored_apart, groups)
     has_learned = bool((labels.known & ~unseen).any())
     withheld = labels.known & (in_unseen_groups(unseen, groups) | (sample.labelled & unseen))
+    withheld &= labels.asked != CONFIRMED  # these were picked for being right
     if has_learned and withheld.sum() >= FEWEST and not (random.is_valid or given.is_valid):
         # They test the encoder however they were picked. Of copies among them, only one is scored.
         given = _Test(labels, apart, withheld & (apart >= 0), groups, fewest=FEWEST // 2)

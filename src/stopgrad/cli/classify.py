@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 
 from stopgrad.cli.classified import lines_of
-from stopgrad.cli.options import Batch, DataSets, Device, Folder, Run, Tile, with_sets
+from stopgrad.cli.options import Batch, DataSets, Device, Folder, Run, Tile, Without, with_sets
 from stopgrad.cli.output import Json, Quiet, at_work, remarks, show
 
 app = typer.Typer()
@@ -42,7 +42,7 @@ def classify(
     quiet: Quiet = False,
     counts: Annotated[
         Path | None,
-        typer.Option(help="Also write the size of each class in each subfolder, scene and group."),
+        typer.Option(help="Also write the size and share of each class in each subfolder, scene and group."),
     ] = None,
     exact: Annotated[
         bool,
@@ -53,6 +53,7 @@ def classify(
         bool,
         typer.Option("--align", help="Adjust the saved classifier to images of another lab or camera."),
     ] = False,
+    without: Without = None,
 ) -> None:
     """Give every image a class, and estimate the accuracy.
 
@@ -64,6 +65,6 @@ def classify(
         images = with_sets(data, sets, tile)
         result = job(
             run, out, images, labels=labels, classifier=classifier, onnx=onnx, counts=counts, device=device,
-            exact=exact, batch=batch, align=align,
+            exact=exact, batch=batch, align=align, without=without or (),
         )  # fmt: skip
     show(result, as_json, lines_of(result) + remarks(result))

@@ -6,7 +6,7 @@ from typing import Annotated, Any
 import typer
 
 from stopgrad.cli.classified import about_table
-from stopgrad.cli.options import PORT, DataSets, Device, Folder, Tile, with_sets
+from stopgrad.cli.options import PORT, DataSets, Device, Folder, Tile, Without, with_sets
 from stopgrad.cli.output import Json, Quiet, at_work, remarks, show
 from stopgrad.errors import UsageError
 
@@ -67,6 +67,18 @@ def label(
             help="With --suggest: check and audit until the table is shown to be so accurate.",
         ),
     ] = None,
+    directed: Annotated[
+        int,
+        typer.Option(
+            min=0,
+            metavar="N",
+            help="With --suggest: add N random images of the samples with the least certain shares.",
+        ),
+    ] = 0,
+    by: Annotated[
+        str | None, typer.Option(help="With --directed: what a sample is: group, scene, subfolder or batch.")
+    ] = None,
+    without: Without = None,
 ) -> None:
     """Label a few well-chosen images in the browser.
 
@@ -76,7 +88,7 @@ def label(
     shared: dict[str, Any] = {"labels": labels, "device": device, "time": time, "weights": weights}
     shared["classifier"] = classifier
     names_table = out is not None and out.suffix.lower() == ".csv"
-    if suggest is None and not names_table and not random and accuracy is None:
+    if suggest is None and not names_table and not (random or directed or by or without) and accuracy is None:
         with at_work(quiet):  # it also spares the page long pauses for garbage collection
             from stopgrad.explorer.serve import label as serve
 
@@ -87,13 +99,14 @@ def label(
     with at_work(quiet):
         from stopgrad.jobs.labelling.suggest import suggest as job
 
+        shared |= {"directed": directed, "by": by, "without": without or ()}
         result = job(run, suggest, out, images, random=random, accuracy=accuracy, **shared)
+    drawn = len(result["audit"] + result["random"] + result["directed"])
     lines = [
-        f"{len(result['chosen'])} chosen and {len(result['random'])} random images in {result['out']}",
+        f"{len(result['chosen'])} chosen and {drawn} random images in {result['out']}",
         "Fill in its column 'label', and give it to stopgrad classify with --labels.",
     ]
     if figures := result["this_table"]:
-        drawn = len(result["audit"] + result["random"])
         asked = f"{len(result['chosen'])} likely errors and {drawn} random images"
         lines = [f"{asked} in {result['out']}", "Fill in its column 'label', and repeat this command."]
         if figures["stage"] == "done":

@@ -39,6 +39,12 @@ Batch = Annotated[
         help="Compare labs or plates. Name their column, or their level of subfolders (1: top).",
     ),
 ]
+Without = Annotated[
+    list[str] | None,
+    typer.Option(
+        metavar="CLASS", help="Leave a class, such as empty, out of each sample's shares. Repeatable."
+    ),
+]
 DataSets = Annotated[
     list[str] | None,
     typer.Option(

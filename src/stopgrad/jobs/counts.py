@@ -1,14 +1,38 @@
 """How many images of each class every subfolder, scene or group has."""
 
 from collections import Counter, defaultdict
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from posixpath import dirname
 from typing import Any
 
+from stopgrad.classifiers.sample_shares import SampleFigures
 from stopgrad.jobs.images import EmbeddedImages
 
 Counts = dict[str, dict[str, dict[str, int]]]
 """For example ``counts["subfolder"]["day1"]["platelet"]``."""
+Shares = dict[str, dict[str, SampleFigures]]
+"""For example ``shares["subfolder"]["day1"]["classes"]["platelet"]["low"]``."""
+ALL, WAYS = "all", ("group", "scene", "subfolder", "batch")
+"""The whole folder as one sample, and the ways to divide it, those first that are likeliest to be samples."""
+
+
+def main_way(ways: Container[str]) -> str:
+    """Return the one of some ways to divide a folder that is shown first."""
+    return next((way for way in WAYS if way in ways), ALL)
+
+
+def samples_of(
+    embedded: EmbeddedImages, groups: Sequence[str | None] | None, batches: Sequence[str | None] | None = None
+) -> dict[str, list[str]]:
+    """Name the sample of each image, in each way that divides the images into two parts or more."""
+    scenes = embedded.positions.get("file", [])
+    ways = {
+        "subfolder": [dirname(name) or "." for name in scenes or embedded.ids],
+        "scene": scenes,
+        "group": [name or "" for name in groups or []],
+        "batch": [name or "" for name in batches or []],
+    }
+    return {way: parts for way, parts in ways.items() if len(set(parts)) > 1}
 
 
 def count_classes(
@@ -17,14 +41,8 @@ def count_classes(
     column: Sequence[str],
     classes: Sequence[str],
 ) -> Counts:
-    """Count the table's ``column`` of classes, in each way that divides the images into two parts or more."""
-    scenes = embedded.positions.get("file", [])
-    ways = {
-        "subfolder": [dirname(name) or "." for name in scenes or embedded.ids],
-        "scene": scenes,
-        "group": [name or "" for name in groups or []],
-    }
-    return {way: count_parts(parts, column, classes) for way, parts in ways.items() if len(set(parts)) > 1}
+    """Count the table's ``column`` of classes, in each way of `samples_of`."""
+    return {way: count_parts(parts, column, classes) for way, parts in samples_of(embedded, groups).items()}
 
 
 def count_parts(
@@ -37,12 +55,22 @@ def count_parts(
     return {part: {name: found[part][name] for name in classes} for part in sorted(found)}
 
 
-def count_columns(counts: Counts, column: Sequence[str]) -> dict[str, list[Any]]:
+def count_columns(counts: Counts, shares: Shares, column: Sequence[str]) -> dict[str, list[Any]]:
     """Return a table with a row for each part and class. It begins with the whole folder."""
-    rows = [
-        (way, part, name, images)
-        for way, parts in {"all": {"": dict(Counter(column))}, **counts}.items()
+    whole = dict(Counter(column))
+    whole |= {name: 0 for name in shares[ALL][""]["classes"] if name not in whole}
+    rows: list[dict[str, Any]] = [
+        {
+            "by": way,
+            "name": part,
+            "class": name,
+            "images": images,
+            **shares[way][part]["classes"].get(name, {}),
+        }
+        for way, parts in {ALL: {"": whole}, **counts}.items()
         for part, sizes in parts.items()
         for name, images in sizes.items()
     ]
-    return {name: [row[at] for row in rows] for at, name in enumerate(("by", "name", "class", "images"))}
+    return {key: [row.get(key) for row in rows] for key in ("by", "name", "class", "images")} | {
+        key: [round(row[key], 6) if key in row else None for row in rows] for key in ("share", "low", "high")
+    }

@@ -14,7 +14,7 @@ from stopgrad.classifiers._joined_groups import MOST_JOINED, are_most_joined, jo
 from stopgrad.classifiers.cascade import Gate
 from stopgrad.classifiers.checking import Checking
 from stopgrad.classifiers.classifier import Fit, fit_classes
-from stopgrad.classifiers.held_out import Stretched
+from stopgrad.classifiers.held_out import HeldOut, Stretched
 from stopgrad.classifiers.labels import Ints
 from stopgrad.classifiers.model import Model, lead
 from stopgrad.classifiers.regression import fit_assessed
@@ -46,6 +46,10 @@ class Predictions(NamedTuple):
     """Those that the figures hold out, see `joined_groups`."""
     exact_figures: dict[str, Any] | None = None
     """If not all vectors were full ones: the figures of the model on those alone."""
+    scores: torch.Tensor | None = None
+    """(N, T), which have decided the classes."""
+    held: HeldOut | None = None
+    """Of a new classifier."""
 
 
 def fitted(embedded: EmbeddedImages, known: KnownLabels) -> Predictions:
@@ -70,12 +74,11 @@ def from_fit(
     """Return the table and the figures of a fitted classifier, by default from its own outputs and scores."""
     labels = known.labels
     with phase("Classifying", kept=False):
-        outputs = outputs or fit.model.predict(embedded.vectors)
+        if outputs is None or scores is None:
+            outputs, scores = fit.model.predict_with_scores(embedded.vectors)
         confidence = outputs["confidence"]
         if fit.by_groups is not None:
-            confidence = fit.confidence(
-                lead(fit.model.scores(embedded.vectors) if scores is None else scores)
-            )
+            confidence = fit.confidence(lead(scores))
         confidence = halved(confidence, outputs["unfamiliar"], len(labels.classes))
         columns = _columns(fit.model, outputs | {"confidence": confidence})
     for row in np.flatnonzero(labels.known):
@@ -97,7 +100,7 @@ def from_fit(
     figures["counts"] = count_classes(embedded, known.group_names, columns["class"], labels.classes)
     sizes = Counter(columns["class"])
     figures["classes"] = [{**one, "images": sizes[one["name"]]} for one in figures["classes"]]
-    return Predictions(fit.model, columns, figures, groups=fit.groups)
+    return Predictions(fit.model, columns, figures, groups=fit.groups, scores=scores, held=fit.held)
 
 
 def figures_of(fit: Fit, known: KnownLabels, predicted: Ints | None = None) -> dict[str, Any]:
@@ -156,10 +159,15 @@ def figure_notes(known: KnownLabels, predictions: Predictions, has_scenes: bool)
 
 
 def applied(
-    model: Model, embedded: EmbeddedImages, outputs: dict[str, torch.Tensor] | None = None
+    model: Model,
+    embedded: EmbeddedImages,
+    outputs: dict[str, torch.Tensor] | None = None,
+    scores: torch.Tensor | None = None,
 ) -> Predictions:
-    """Apply a saved model, unless its ``outputs`` are given."""
-    columns = _columns(model, outputs or model.predict(embedded.vectors))
+    """Apply a saved model, unless its ``outputs`` and ``scores`` are given."""
+    if outputs is None:
+        outputs, scores = model.predict_with_scores(embedded.vectors)
+    columns = _columns(model, outputs)
     sizes = Counter(columns.get("class", ()))
     classes = [
         {"name": name, "labels": 0, "share": None, "recall": None, "images": sizes[name]}
@@ -167,9 +175,8 @@ def applied(
     ]
     verdict = "Not measured on these images, since no labels of theirs were used."
     counts = count_classes(embedded, None, columns["class"], model.classes) if classes else {}
-    return Predictions(
-        model, columns, {"classes": classes or None, "verdict": verdict, "counts": counts}, is_new=False
-    )
+    figures = {"classes": classes or None, "verdict": verdict, "counts": counts}
+    return Predictions(model, columns, figures, is_new=False, scores=scores)
 
 
 def _columns(model: Model, outputs: dict[str, torch.Tensor]) -> dict[str, list[Any]]:

@@ -2,9 +2,9 @@
 
 from typing import NamedTuple
 
-ASKED = ("", "chosen", "random", "confirmed", "skipped", "audit")
+ASKED = ("", "chosen", "random", "confirmed", "skipped", "audit", "directed")
 """How an image was asked for. `GIVEN` labels come from elsewhere, `CONFIRMED` ones from a grid."""
-GIVEN, CHOSEN, RANDOM, CONFIRMED, SKIPPED, AUDITED = ASKED
+GIVEN, CHOSEN, RANDOM, CONFIRMED, SKIPPED, AUDITED, DIRECTED = ASKED
 
 
 class Entry(NamedTuple):

@@ -93,7 +93,8 @@ class OutputFiles:
 
 def _write_counts(result: Classification, place: Place) -> None:
     if "class" in result.table:
-        columns = count_columns(result.predictions.figures["counts"], result.table["class"])
+        figures = result.predictions.figures
+        columns = count_columns(figures["counts"], figures["shares"], result.table["class"])
         result.notes += write_result(place, columns)
     else:
         result.notes.append(f"{place} was not written: measurements have no classes to count")

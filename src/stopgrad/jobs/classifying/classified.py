@@ -7,7 +7,7 @@ from stopgrad.classifiers.batches import BatchFigures
 from stopgrad.classifiers.checking import TableFigures
 from stopgrad.classifiers.trust import ClassFigures, Confusion, Estimate
 from stopgrad.jobs.classifying._shift import ShiftFigures
-from stopgrad.jobs.counts import Counts
+from stopgrad.jobs.counts import Counts, Shares
 
 
 class Classified(TableResult):
@@ -35,6 +35,12 @@ class Classified(TableResult):
     """Whether recall and confusions come from the "random" sample or from "given" labels."""
     counts: Counts
     """The images of each class in each "subfolder", "scene", "group" and "batch", if there are several."""
+    shares: Shares
+    """For the same samples, and for "all": each class's ``share``, and its interval ``low`` to ``high``."""
+    without: list[str]
+    """The classes that ``shares`` leaves out."""
+    new_samples: dict[str, Any] | None
+    """The accuracy with each image's sample held out, if that is much lower; ``by`` names the samples."""
     batches: BatchFigures | None
     """How far ``neighbours`` follow the batch, the accuracy with one ``left_out``, and a ``warning``."""
     calibrated: bool | None

@@ -1,5 +1,6 @@
 """`stopgrad classify`: a class, or a measurement, for every image."""
 
+from collections.abc import Sequence
 from pathlib import Path
 
 from torch import nn
@@ -14,6 +15,7 @@ from stopgrad.jobs.classifying._from_labels import from_labels, keep
 from stopgrad.jobs.classifying._from_saved import from_saved
 from stopgrad.jobs.classifying._outputs import OutputFiles
 from stopgrad.jobs.classifying.classified import Classified
+from stopgrad.jobs.classifying.shares import add_shares
 from stopgrad.jobs.inputs import Data, Inputs, data_changes, job
 from stopgrad.labels.objects.arrays import LabelsLike
 
@@ -24,6 +26,7 @@ def classify(
     classifier: str | Path | None = None, onnx: str | Path | None = None, device: str = "auto",
     quiet: bool = False, tile: int | None = None, counts: str | Path | None = None,
     model: nn.Module | None = None, exact: bool = False, batch: str | int | None = None, align: bool = False,
+    without: str | Sequence[str] = (),
 ) -> Classified:  # fmt: skip
     """Give every image a class, from however few labels. Measurements get a regression.
 
@@ -44,12 +47,14 @@ def classify(
         model: the module of a run that has trained your own, see `load_encoder`.
         tile: cut the images into tiles of this size, or not at all with 0; by default as for the saved
             classifier, or as the run did.
-        counts: a .csv or .parquet file for the size of each class in each subfolder, scene and group.
+        counts: a .csv or .parquet file for the size and share of each class in each subfolder, scene and
+            group. A share has a 95 % interval that includes the classifier's errors.
         exact: pass every image through the full encoder. By default, a cheap one decides the clear cases of
             a large folder.
         batch: the column, or the level of subfolders from 1 on, that names labs or plates to compare.
         align: adjust the saved classifier to shifted images, and save the result beside it. This assumes that
             all classes occur, in roughly the old shares. No labels are read.
+        without: classes, such as "empty", that the shares of the samples leave out.
 
     Returns:
         The figures, such as ``accuracy`` and ``classes``, and the ``table`` with a row for each image.
@@ -78,6 +83,7 @@ def classify(
         embedded, predictions, known = result.embedded, result.predictions, result.known
         flag_cut_off(embedded, predictions)
         compare_batches(embedded, predictions, known, result.notes)
+        add_shares(embedded, predictions, known, without, however_many=counts is not None)
 
         if predictions.is_new:
             keep(result)

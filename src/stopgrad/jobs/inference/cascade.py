@@ -213,7 +213,7 @@ class _Router:
             return self.applied(model, gate)
         embedded = self._delivered(embedded, routed)
         return embedded, routed.with_deciders(
-            applied(model, embedded, routed.outputs(model, embedded.vectors))
+            applied(model, embedded, routed.outputs(model, embedded.vectors), routed.scores)
         )
 
     def _pairs(self, embedded: EmbeddedImages, held_out: Tensor, paired: Ints) -> Pairs | None:

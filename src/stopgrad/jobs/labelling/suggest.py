@@ -1,5 +1,6 @@
 """`stopgrad label --suggest`: ask for labels in a table instead of a page."""
 
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -11,12 +12,13 @@ from stopgrad.adaptation.request import Names
 from stopgrad.classifiers import choice
 from stopgrad.classifiers.audit import Audit
 from stopgrad.classifiers.checking import TableFigures
-from stopgrad.classifiers.labels import AUDITED, CHOSEN, RANDOM
+from stopgrad.classifiers.labels import AUDITED, CHOSEN, CONFIRMED, DIRECTED, RANDOM
 from stopgrad.classifiers.ridge import in_turns
 from stopgrad.data.files.storage import place_of
 from stopgrad.data.settings import NONE
 from stopgrad.errors import UsageError
 from stopgrad.jobs import earlier
+from stopgrad.jobs.counts import Shares
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inputs import Data, Inputs, job
 from stopgrad.jobs.labelling._improvement import with_newest_run
@@ -24,6 +26,7 @@ from stopgrad.jobs.labelling._new_run import new_run_for
 from stopgrad.jobs.labelling._pool import FIRST, drawable
 from stopgrad.jobs.labelling.checks import can_check, next_checks
 from stopgrad.jobs.labelling.commands import described
+from stopgrad.jobs.labelling.directed import next_directed
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.jobs.tables import check_table
 from stopgrad.labels.objects.arrays import LabelsLike
@@ -40,7 +43,9 @@ class Suggested(TableResult):
     chosen: list[str]
     random: list[str]
     audit: list[str]
+    directed: list[str]
     this_table: TableFigures | None
+    shares: Shares | None
     ready: int
     out: str
 
@@ -51,7 +56,8 @@ def suggest(
     labels: LabelsLike = None, random: int = 0, device: str = "auto", quiet: bool = False,
     model: nn.Module | None = None,
     time: str | float | None = None, weights: Names = None, classifier: str | Path | None = None,
-    accuracy: float | None = None,
+    accuracy: float | None = None, directed: int = 0, by: str | None = None,
+    without: str | Sequence[str] = (),
 ) -> Suggested:  # fmt: skip
     """Write the images to label next into a table, whose column ``label`` is for you to fill.
 
@@ -72,6 +78,10 @@ def suggest(
             images than the run's, the default is the run's.
         accuracy: such as 99. From 40 labels on, ask for the likeliest errors, and then for an ``audit`` of
             random images, until ``this_table`` is shown to have so many percent right.
+        directed: number of random images to add from the samples whose ``shares`` have the widest intervals.
+        by: what these samples are: "group", "scene", "subfolder" or "batch". By default the first of
+            these that divides the images.
+        without: classes that these shares leave out, as for `classify`.
 
     Returns:
         The ids of the ``chosen`` and of the ``random`` images. The former are chosen among the ``ready``
@@ -82,7 +92,9 @@ def suggest(
         >>> asked["chosen"]  # doctest: +SKIP
     """
     path = check_table(out, (".csv",))
-    _check(path, count, random, labels)
+    _check(path, (count, random, directed), labels)
+    if (by or without) and not directed:
+        raise UsageError("--by and --without are for --directed N; add it")
     audit = None if accuracy is None else Audit(accuracy)
     with display(not quiet):
         inputs = Inputs.open(run, data, labels, device, model=model)
@@ -98,13 +110,15 @@ def suggest(
         earlier.begin(source, record, classifier, before)
         work = Labelling(replace(inputs, labels=path), record, source)
         known, figures = record.read(), None
+        aimed, shares = next_directed(source, record, directed, by, without) if directed else ([], None)
         if audit is not None and can_check(known):
             rows, figures = next_checks(source, record, audit, count)
         else:
             rows = {CHOSEN: _chosen(work, known, count)}
             random += count - len(rows[CHOSEN])
     drawn = choice.draw(known.labels, drawable(known, work.supply.unreadable), random).tolist()
-    rows[RANDOM] = [row for row in drawn if not any(row in picked for picked in rows.values())]
+    for way, more in ((RANDOM, drawn), (DIRECTED, aimed)):
+        rows[way] = [row for row in more if not any(row in picked for picked in rows.values())]
     record.ask({row: asked for asked, picked in rows.items() for row in picked})
     about = described(work)
     notes = [*about["notes"], *known.notes]
@@ -112,18 +126,22 @@ def suggest(
         notes.append(f"checking begins with {choice.BEFORE_RANDOM} labels of two classes or more")
     if about["ready"] < about["images"] and figures is None:
         notes.append(f"chosen among {about['ready']:,} of {about['images']:,} images; each round embeds more")
+    if again := int(known.labels.labelled_as(CONFIRMED)[rows[RANDOM]].sum()):
+        notes.append(f"random images that were confirmed in bulk, and need an answer of their own: {again}")
     if new is not None:
         notes.append(f"the run for stopgrad classify is {new.out}")
     if afresh and not known.labels.known.all():
         notes.append("every image has a label already; these were chosen as if none had")
-    ids = {asked: [record.ids[row] for row in rows.get(asked, ())] for asked in (CHOSEN, AUDITED, RANDOM)}
+    ways = (CHOSEN, AUDITED, RANDOM, DIRECTED)
+    ids = {asked: [record.ids[row] for row in rows.get(asked, ())] for asked in ways}
     if len(drawn) < random:
         notes.append(f"only {len(ids[CHOSEN])} chosen and {len(drawn)} random images are left")
     table = {
         "id": [name for names in ids.values() for name in names],
         "asked": [asked for asked, names in ids.items() for _ in names],
     }
-    return Suggested({**about, "out": str(path), **ids, "this_table": figures, "notes": notes}, table)
+    found = {"this_table": figures, "shares": shares, "notes": notes}
+    return Suggested({**about, "out": str(path), **ids, **found}, table)
 
 
 def _chosen(work: Labelling, known: KnownLabels, count: int) -> list[int]:
@@ -136,8 +154,8 @@ def _chosen(work: Labelling, known: KnownLabels, count: int) -> list[int]:
     return rows
 
 
-def _check(out: Path, count: int, random: int, labels: LabelsLike) -> None:
-    if min(count, random) < 0 or not count + random:
+def _check(out: Path, counts: Sequence[int], labels: LabelsLike) -> None:
+    if min(counts) < 0 or not sum(counts):
         raise UsageError("--suggest: ask for at least one image")
     try:
         sheet = Sheet.read(out)

@@ -11,7 +11,18 @@ import numpy as np
 import torch
 
 from stopgrad.classifiers.audit import Audit
-from stopgrad.classifiers.labels import CHOSEN, RANDOM, RESERVED, SKIPPED, Earlier, Entry, Labels, Mask
+from stopgrad.classifiers.labels import (
+    CHOSEN,
+    CONFIRMED,
+    DIRECTED,
+    RANDOM,
+    RESERVED,
+    SKIPPED,
+    Earlier,
+    Entry,
+    Labels,
+    Mask,
+)
 from stopgrad.data.files.storage import Place, resolved
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.settings import NONE
@@ -168,11 +179,13 @@ class Record:
             for row, (typed, asked) in changes.items():
                 now = lines.get(row, Line("", ""))
                 label = typed if exactly or not typed or typed in existing else class_name(typed, classes)
-                if now.label not in (before.get(row, ""), label):
+                is_drawn = asked in (RANDOM, SKIPPED) and self._draw.lots[row] < RESERVED
+                is_asked_again = now.asked == CONFIRMED and is_drawn  # blind, so its label was not shown
+                if now.label not in (before.get(row, ""), label) and not is_asked_again:
                     name = self.ids[row]
                     raise Conflict(f"Not saved: {name} has meanwhile been labelled '{now.label}' elsewhere.")
-                if label and now.label:  # a correction does not change how the image was picked
-                    asked = now.asked
+                if label and now.label and not is_asked_again and not (exactly and asked == CONFIRMED):
+                    asked = now.asked  # a correction does not change how the image was picked
                 elif asked == RANDOM != now.asked and self._draw.lots[row] >= RESERVED and not exactly:
                     raise UsageError(f"{self.ids[row]} is not in the random sample")
                 spelled[row] = Entry(label, asked)
@@ -210,10 +223,13 @@ class Record:
     def ask(self, wanted: Mapping[int, str]) -> None:
         """Add empty lines for images, with how each was picked. They replace earlier unanswered choices."""
         with self._changing() as (said, lines):
-            unanswered = [row for row, line in said.lines.items() if (line.label, line.asked) == ("", CHOSEN)]
+            unanswered = [
+                row for row, line in said.lines.items() if not line.label and line.asked in (CHOSEN, DIRECTED)
+            ]
             changes = dict.fromkeys(unanswered, Entry())
             for row, asked in wanted.items():
-                if row not in lines or not lines[row].label:  # it may have been typed in the meantime
+                now = lines.get(row, Line("", ""))  # a label may have been typed in the meantime
+                if not now.label or (now.asked, asked) == (CONFIRMED, RANDOM):
                     changes[row] = Entry("", asked)
             self._write(said, changes)
 

@@ -1,0 +1,63 @@
+"""The shares of the classes in each subfolder, scene, group and batch of a folder."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+import numpy as np
+import torch
+
+from stopgrad.classifiers.calibration import probabilities
+from stopgrad.classifiers.labels import Ints, Labels
+from stopgrad.classifiers.sample_shares import (
+    SampleShares,
+    Share,
+    counted_classes,
+    sample_shares,
+    shares_without_labels,
+)
+from stopgrad.errors import UsageError
+from stopgrad.jobs.counts import ALL, Shares, samples_of
+from stopgrad.jobs.fitting import Predictions
+from stopgrad.jobs.images import EmbeddedImages
+from stopgrad.labels.record.known import KnownLabels
+
+UNASKED = 20_000
+"""Most shares of one kind of sample that are estimated although no table of counts is written."""
+
+
+def add_shares(
+    embedded: EmbeddedImages, predictions: Predictions, known: KnownLabels | None,
+    without: str | Sequence[str], however_many: bool,
+) -> None:  # fmt: skip
+    """Add the shares to the figures. A saved classifier has nothing ``known``."""
+    classes, shares = predictions.model.classes, Shares()
+    without = [without] if isinstance(without, str) else list(without)
+    predictions.figures.update(shares=shares, without=without, new_samples=None)
+    if not classes:
+        if without:
+            raise UsageError("--without: is for classes, but these are measurements")
+        return
+    labels = known.labels if known else replace(Labels.of({}, len(embedded.ids)), classes=tuple(classes))
+    ways = samples_of(embedded, known and known.group_names, predictions.columns.get("batch"))
+    for way, parts in {ALL: [""] * len(embedded.ids), **ways}.items():
+        names, samples = np.unique(parts, return_inverse=True)
+        if however_many or len(names) * len(classes) <= UNASKED:
+            found = estimated(predictions, labels, samples, without)
+            shares[way] = found.named(labels, samples, names.tolist())
+    for one in [] if without else predictions.figures["classes"]:
+        if share := one["share"]:  # from the folder's random sample, as in the table of classes
+            shares[ALL][""]["classes"][one["name"]] = Share(
+                share=share["value"], low=share["low"], high=share["high"]
+            )
+
+
+def estimated(
+    predictions: Predictions, labels: Labels, samples: Ints, without: str | Sequence[str]
+) -> SampleShares:
+    """Return the shares in the ``samples`` (N,)."""
+    counted, scores = counted_classes(labels.classes, without), predictions.scores
+    assert scores is not None
+    if predictions.held is not None:
+        return sample_shares(labels, scores.numpy(), predictions.held, samples, counted)
+    chances = probabilities(scores, torch.tensor(predictions.columns["confidence"]))
+    return shares_without_labels(chances.double().numpy(), samples, counted)

@@ -1,0 +1,32 @@
+"""`stopgrad label --directed`: ask for random images of the samples whose shares are least certain."""
+
+from collections.abc import Sequence
+
+import numpy as np
+
+from stopgrad.classifiers.sample_shares import draw_directed
+from stopgrad.errors import UsageError
+from stopgrad.jobs.classifying.shares import estimated
+from stopgrad.jobs.counts import ALL, Shares, main_way, samples_of
+from stopgrad.jobs.images import ImageSource
+from stopgrad.jobs.inference import inference_for
+from stopgrad.labels.record.record import Record
+
+
+def next_directed(
+    source: ImageSource, record: Record, count: int, by: str | None = None,
+    without: str | Sequence[str] = (),
+) -> tuple[list[int], Shares]:  # fmt: skip
+    """Classify all images. Return the rows to ask for, and the present shares in the samples ``by`` names."""
+    known = record.read()
+    if known.values is not None or len(known.labels.classes) < 2:
+        raise UsageError("--directed: needs labels of two classes or more; begin with --suggest 30")
+    embedded, predictions = inference_for(source).fit(known)
+    known = known.take(embedded.rows)
+    ways = {**samples_of(embedded, known.group_names, known.batches), ALL: [""] * len(embedded.ids)}
+    if (by := by or main_way(ways)) not in ways:
+        raise UsageError(f"--by {by}: these images have no such samples; choose from {', '.join(ways)}")
+    names, samples = np.unique(ways[by], return_inverse=True)
+    shares = estimated(predictions, known.labels, samples, without)
+    rows = draw_directed(known.labels, known.lots, samples, shares, count)
+    return embedded.rows[rows].tolist(), {by: shares.named(known.labels, samples, names.tolist())}
