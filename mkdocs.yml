@@ -64,9 +64,10 @@ nav:
       - limits.md
   - Classify:
       - guides/labelling.md
-      - guides/finetune.md
       - guides/classify.md
       - guides/accuracy.md
+      - guides/checking.md
+      - guides/finetune.md
       - guides/shift.md
   - Data:
       - guides/data.md
@@ -117,6 +118,7 @@ nav:
       - measurements/cascade.md
       - measurements/finetune.md
       - measurements/few_labels.md
+      - measurements/checking.md
       - measurements/shift.md
       - measurements/landsat.md
       - measurements/adapt.md

@@ -10,15 +10,14 @@ INTRODUCTION = """Sort a folder of images into classes from a few labels, or tur
 \b
 From the folder photos to the class of every image:
   stopgrad label photos --labels labels.csv --out runs/first
-  stopgrad finetune runs/first --time 8m --out runs/tuned
-  stopgrad classify runs/tuned --out classes.csv
+  stopgrad classify runs/first --out classes.csv
 
 A run, such as runs/first, is a folder with an encoder for your images. Most commands take one.
 `stopgrad COMMAND --help` explains a command.
 """
 
 GROUPS = {
-    "Classify": ("label", "finetune", "classify"),
+    "Classify": ("label", "classify", "finetune"),
     "Vectors": ("adapt", "refit", "search", "duplicates", "embed", "export"),
     "Train": ("pretrain", "diagnose", "compare", "probe", "methods", "settings", "selftest"),
     "Research": ("theory", "reproduce", "explore", "cite"),
