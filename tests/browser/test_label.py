@@ -155,7 +155,7 @@ def test_from_a_folder_to_classes(open_page, server):
         idle(page)
         assert not page.locator(".classes .main").count()
         answer(page, names)
-    expect(page.get_by_label("Summary")).to_contain_text("Accuracy: 83 to 100 %", timeout=LONG)
+    expect(page.get_by_label("Summary")).to_contain_text("on new images: 83 to 100 %", timeout=LONG)
     expect(page.get_by_role("progressbar")).to_be_hidden(timeout=LONG)
 
     press(page, "+")

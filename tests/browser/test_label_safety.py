@@ -2,6 +2,7 @@
 
 import csv
 import random
+import re
 import shutil
 from pathlib import Path
 
@@ -60,10 +61,10 @@ def start(browser, prepared, tmp_path, monkeypatch):
         paint(f"{number:03}.png", number)
     servers, errors = [], []
 
-    def start_(view="", height=650):
+    def start_(view="", height=650, **options):
         if not servers:
             run = prepared(Path("photos"), "run", workers=0)
-            servers.append(sg.label(run, labels=FILE, browser=False, block=False, quiet=True))
+            servers.append(sg.label(run, labels=FILE, browser=False, block=False, quiet=True, **options))
         page = context.new_page()
         page.set_viewport_size({"width": 1366, "height": height})
         page.on("pageerror", lambda error: errors.append(error))
@@ -395,6 +396,121 @@ def test_a_search_shows_its_last_picture_and_keeps_it(start):
         page.go_back()
 
 
+def blur(count=30):
+    """Make some images so alike that their classes have to be checked."""
+    for number in range(COUNT - count, COUNT):
+        blots = np.random.default_rng(number).integers(60, 140, (4, 4, 3), np.uint8)
+        Image.fromarray(blots).resize((32, 32), Image.NEAREST).save(f"photos/{number:03}.png")
+
+
+def asked_about(page):
+    """Wait for the view "Check". Return the class of its grid, "" in the audit, and None when it is done."""
+    heading = page.get_by_role("heading", level=1)
+    expect(heading).to_have_text(re.compile("Are these|What is this|The table is"))
+    idle(page)
+    words = heading.inner_text()
+    return None if words.startswith("The table") else "".join(re.findall("“(.*)”", words))
+
+
+def mark(page, image):
+    page.locator(f"input[value='{image}']").evaluate("box => box.click()")
+
+
+def corrections(page):
+    script = "all => all.map((one) => [one.parentNode.querySelector('input').value, one.textContent])"
+    return dict(page.locator(".given").evaluate_all(script))
+
+
+def test_checking_ends_with_a_statement_about_the_table_that_the_page_writes(start, monkeypatch):
+    monkeypatch.setattr(
+        "stopgrad.label_page.background.Background._in_process", lambda _, __, call, **___: call()
+    )
+    blur()
+    labels, page, ways = give(42), start("check"), {}
+    expect(page.get_by_label("Wanted accuracy")).to_have_value("99")
+    for wanted, reply in (("101", "give 50 to 100 %"), ("90", "Are these all")):
+        page.get_by_label("Wanted accuracy").fill(wanted)
+        press(page, "Enter")
+        expect(page.get_by_role("main")).to_contain_text(reply)
+    expect(summary(page)).to_contain_text(
+        re.compile(r"Left for 90 %: about \d+ likely errors and \d+ random")
+    )
+    expect(page.locator(".tiles img").last).to_be_in_viewport(ratio=1)
+    while (name := asked_about(page)) is not None:
+        key_of, images = {one: key for key, one in keys(page).items()}, list(ticks(page)) or [shown(page)]
+        expect(page.locator(".classes .main")).to_have_count(0)
+        for image in (image for image in images if kind(image) != name):
+            if name:
+                mark(page, image)
+            press(page, key_of[kind(image)])
+        if name:
+            press(page, "Enter")
+        ways |= dict.fromkeys(images, "confirmed" if name else "audit")
+    assert table() == labels | {image: kind(image) for image in ways}
+    assert {row["id"]: row["asked"] for row in rows()} == dict.fromkeys(labels, "chosen") | ways
+    assert {*ways.values()} == {"confirmed", "audit"}
+
+    statement = page.get_by_role("heading", level=1).inner_text().removeprefix("The table is ")
+    page.reload()
+    page.get_by_role("button", name="Write classes.csv").first.click()
+    expect(summary(page)).to_contain_text(f"This table is {statement}.")
+    right = np.mean([row["class"] == kind(row["id"]) for row in rows(Path("classes.csv"))])
+    assert 100 * right >= float(statement.split()[2]) >= 90
+    for number in range(200, 220):
+        paint(f"{number}.png", number)
+    expect(summary(page)).not_to_contain_text(statement)
+    assert asked_about(page) is not None
+
+
+def test_a_grid_of_likely_errors_keeps_its_corrections_and_saves_no_marked_image(start):
+    blur(60)
+    labels, page = give(42), start("check", accuracy=90)
+    name, grid = asked_about(page), list(ticks(page))
+    key, other = next(pair for pair in keys(page).items() if pair[1] != name)
+    press(page, key)
+    expect(page.locator(".wrong").first).to_have_text("First click the images that are wrong.")
+    for image, typed in zip(grid, (key, "f a t Enter", SKIP, ""), strict=False):
+        page.locator(f"img[alt='{image}']").click()
+        press(page, *typed.split())
+    given = dict(zip(grid, (other, "fat", "skipped"), strict=False))
+    press(page, "Enter")
+    visit(page, "Review")
+    visit(page, "Check")
+    page.reload()
+    assert (ticks(page), corrections(page)) == ({image: image == grid[3] for image in grid}, given)
+    assert table() == labels
+    mark(page, grid[3])
+    page.get_by_role("button", name=f"Confirm {len(grid) - 3} and 3 others").dblclick()
+    idle(page)
+    confirmed = {image: one for image, one in (dict.fromkeys(grid, name) | given).items() if one != "skipped"}
+    assert table() == labels | confirmed
+    press(page, UNDO)
+    assert (asked_about(page), list(ticks(page)), corrections(page), table()) == (name, grid, given, labels)
+    press(page, REDO)
+    assert table() == labels | confirmed
+    assert set(ticks(page)).isdisjoint(grid)
+
+
+def test_a_begun_name_does_not_run_into_the_next_and_a_slow_save_shows_no_old_grid(start):
+    labels, page = give(), start()
+    labels[shown(page)] = "tumor"
+    page.keyboard.type("tu")
+    page.get_by_role("button", name="tumor", exact=True).click()
+    labels |= type_name(page, "mucosa")
+    assert table() == labels
+
+    visit(page, "Many at once")
+    grid, held = ticks(page), []
+    page.route("**/labels?*", lambda route: held.append(route))
+    page.keyboard.press("Enter")
+    until(page, lambda: held)
+    page.get_by_role("link", name="Many at once").click()
+    page.wait_for_timeout(1000)
+    held[0].continue_()
+    until(page, lambda: ticks(page))
+    assert grid.keys().isdisjoint(ticks(page))
+
+
 class Person:
     """Acts at random, and notes in ``labels`` what the screens have shown as saved."""
 
@@ -444,6 +560,25 @@ class Person:
             self.push(self.page.get_by_role("button", name="Confirm"), "Enter")
             self.gave(dict.fromkeys(ticked, name))
 
+    def check(self):
+        """Answer an image of the audit, or correct some of a grid and confirm it."""
+        visit(page := self.page, "Check")
+        name, (key, other) = asked_about(page), self.random.choice(list(keys(page).items()))
+        if name:
+            grid = list(ticks(page))
+            for typed in (key, SKIP):
+                mark(page, self.random.choice(grid))
+                press(page, typed)
+            if self.random.random() < 0.5:
+                self.reload()
+            answers = {image: one.replace("skipped", "") for image, one in corrections(page).items()}
+            self.push(page.get_by_role("button", name="Confirm"), "Enter")
+            self.gave(dict.fromkeys(grid, name) | answers)
+        elif name is not None:
+            image = shown(page)
+            self.push(page.locator(".classes").get_by_role("button", name=other), key)
+            self.gave({image: other})
+
     def correct(self):
         visit(self.page, "Review")
         image = self.random.choice([image for image in ticks(self.page) if int(image[:3]) >= 6])
@@ -487,10 +622,13 @@ class Person:
 
 @pytest.mark.parametrize("seed", range(2))
 def test_a_random_walk_ends_with_the_labels_that_the_screens_showed(start, seed):
-    give(30)
-    person = Person(start(), seed)
+    blur(30 * seed)
+    give(42)
+    person = Person(start(accuracy=80 + 15 * seed), seed)
     steps = [person.choose_a_class, person.type_a_class, person.skip, person.confirm_a_grid, person.correct]
     steps += [
+        person.check,
+        person.check,
         person.undo,
         person.undo,
         person.redo,

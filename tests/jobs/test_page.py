@@ -1,6 +1,7 @@
 """The server of `stopgrad label`, and the file that it writes."""
 
 import io
+import os
 import shlex
 from pathlib import Path
 from unittest import mock
@@ -242,6 +243,23 @@ def test_an_answer_is_refused_if_its_picture_or_its_class_has_changed(prepared_r
     Path("few", shown["id"]).write_bytes(png(100))
     assert "has changed since" in page.post("labels", json=[shown]).json()["detail"]
     assert not FILE.exists()
+
+
+def test_an_answer_is_refused_if_two_files_of_one_size_and_time_have_swapped_names(prepared_run):
+    Path("few").mkdir()
+    for name, colour in (("a", "red"), ("b", "blue")):
+        Image.new("RGB", (8, 8), colour).save(f"few/{name}.bmp")
+        os.utime(f"few/{name}.bmp", (1e9, 1e9))
+    page = open_page(prepared_run, data="few")
+    (shown,) = page.post("images", json=["a.bmp"]).json()
+    for old, new in ("ac", "ba", "cb"):
+        os.rename(f"few/{old}.bmp", f"few/{new}.bmp")
+    assert page.post("labels", json=[{**shown, "label": "red"}]).status_code == 409
+
+
+def test_an_unticked_image_does_not_silently_keep_that_label_from_another_tab(page):
+    save(page, "000.png", "cat")
+    assert page.post("labels", json=[{"id": "000.png", "refuses": "cat"}]).status_code == 409
 
 
 @pytest.mark.parametrize("fails", [False, True])

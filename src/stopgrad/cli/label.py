@@ -64,7 +64,7 @@ def label(
         float | None,
         typer.Option(
             metavar="PERCENT",
-            help="With --suggest: check and audit until the table is shown to be so accurate.",
+            help="Check and audit until the table is shown to be so accurate.",
         ),
     ] = None,
     directed: Annotated[
@@ -86,9 +86,9 @@ def label(
     """
     images = with_sets(data, sets, tile)
     shared: dict[str, Any] = {"labels": labels, "device": device, "time": time, "weights": weights}
-    shared["classifier"] = classifier
+    shared |= {"classifier": classifier, "accuracy": accuracy}
     names_table = out is not None and out.suffix.lower() == ".csv"
-    if suggest is None and not names_table and not (random or directed or by or without) and accuracy is None:
+    if suggest is None and not names_table and not (random or directed or by or without):
         with at_work(quiet):  # it also spares the page long pauses for garbage collection
             from stopgrad.explorer.serve import label as serve
 
@@ -100,7 +100,7 @@ def label(
         from stopgrad.jobs.labelling.suggest import suggest as job
 
         shared |= {"directed": directed, "by": by, "without": without or ()}
-        result = job(run, suggest, out, images, random=random, accuracy=accuracy, **shared)
+        result = job(run, suggest, out, images, random=random, **shared)
     drawn = len(result["audit"] + result["random"] + result["directed"])
     lines = [
         f"{len(result['chosen'])} chosen and {drawn} random images in {result['out']}",

@@ -117,7 +117,7 @@ def label(
     run: str | Path, data: "Data" = None, *, labels: "LabelsLike" = None, port: int = 0, browser: bool = True,
     device: str = "auto", as_json: bool = False, block: bool = True, quiet: bool = False,
     out: str | Path | None = None, time: str | float | None = None, weights: "Names" = None,
-    model: "nn.Module | None" = None, classifier: str | Path | None = None,
+    model: "nn.Module | None" = None, classifier: str | Path | None = None, accuracy: float | None = None,
 ) -> LabelServer | None:  # fmt: skip
     """Serve the page for labelling on this machine. Most images are embedded while you label.
 
@@ -140,6 +140,7 @@ def label(
         model: your own backbone, if the run was trained with one.
         classifier: the saved classifier whose labels and classes the new ones add to, or "none". For other
             images than the run's, the default is the run's.
+        accuracy: such as 99, the percent of the table that the view "Check" is to show to be right.
 
     Examples:
         >>> page = sg.label("runs/first", labels="labels.csv", block=False)  # doctest: +SKIP
@@ -149,10 +150,12 @@ def label(
         listener = resources.enter_context(_listening(port))
         with display(not quiet):
             with phase("Starting", kept=False):
+                from stopgrad.classifiers.audit import Audit
                 from stopgrad.explorer.app import create_app
                 from stopgrad.jobs.labelling.commands import described, warnings
                 from stopgrad.label_page.device_lock import DEVICE
                 from stopgrad.label_page.opening import open_page
+            audit = None if accuracy is None else Audit(accuracy)
             adapting = {"out": out, "time": time, "weights": weights}
             with DEVICE.for_request():  # another page of this program may be at work
                 page = open_page(
@@ -165,6 +168,8 @@ def label(
                     model=model,
                     classifier=classifier,
                 )
+            if audit is not None:
+                page.work.checker.aim_at(audit.accuracy)
             for warning in warnings(page.work):
                 note(warning)
             for file in page.work.skipped():

@@ -15,7 +15,7 @@ from pydantic import BaseModel, Field
 from starlette.concurrency import run_in_threadpool
 from torch import Tensor
 
-from stopgrad.classifiers.labels import CONFIRMED, Entry
+from stopgrad.classifiers.labels import AUDITED, CONFIRMED, Entry
 from stopgrad.data.decoding.decode import UnreadableImage, read_image
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.thumbnails import pixels_at, thumbnail
@@ -49,11 +49,18 @@ class Change(BaseModel):
 
     id: str
     label: str = Field("", max_length=1000)
-    asked: Literal["", "chosen", "random", "confirmed", "skipped"] = ""
+    asked: Literal["", "chosen", "random", "confirmed", "skipped", "audit"] = ""
     before: str = ""
     stamp: str = ""
     is_typed: bool = True
     refuses: str = ""
+    suggested: str = ""
+
+
+class Goal(BaseModel):
+    """The share of the table that must be right, as for an `Audit`."""
+
+    accuracy: float
 
 
 class Wanted(BaseModel):
@@ -114,7 +121,8 @@ class LabelPage:
             router.add_api_route(f"/{reading.__name__}", reading, dependencies=[in_place])
         editing = (self.labels, self.rename, self.undo, self.redo, self.settle, self.restored)
         working = (self.improve, self.cancel, self.classify, self.retry)
-        for posted in (*editing, *working, self.images, self.grid, self.members, self.search):
+        checking = (self.goal, self.check)
+        for posted in (*editing, *working, *checking, self.images, self.grid, self.members, self.search):
             checks = [Depends(self._same_table), *[in_place] * (posted != self.retry)]
             router.add_api_route(f"/{posted.__name__}", posted, methods=["POST"], dependencies=checks)
         return router
@@ -136,6 +144,7 @@ class LabelPage:
             return {
                 **about,
                 **self.editor.state(work),
+                "check": work.checker.figures(),
                 "outdated": self.background.is_outdated(),
                 "fault": None,
             }
@@ -207,6 +216,19 @@ class LabelPage:
         with self._one_thread():
             rows = offers.likely_members(work, wanted.name, refused, GRID)
         return _described(work, {row: {} for row in rows.tolist()})
+
+    def goal(self, goal: Goal) -> dict[str, Any]:
+        """Name the accuracy that the table of classes is to have. It is kept with the labels."""
+        self.work.checker.aim_at(goal.accuracy)
+        return self._reply()
+
+    def check(self) -> dict[str, Any]:
+        """Return the ``stage``, and its ``images``: likely errors among the class ``name``, or an audit's."""
+        work = self.work
+        stage, rows, name = work.checker.next_round(GRID)
+        asked = AUDITED if name is None else CONFIRMED
+        images = _described(work, {row: {"asked": asked} for row in rows})
+        return {"stage": stage, "name": name, "images": images}
 
     def members(self, wanted: Reviewed) -> dict[str, Any]:
         """Return images of a class, the likeliest errors first. Nothing is saved."""
@@ -322,15 +344,15 @@ class LabelPage:
         work = self.work
         with _conflicts():
             edit, said = self.editor.travel(work, number, back)
-        known, row_of, shown = work.record.read(), work.record.row_of, dict[int, dict[str, Any]]()
+        row_of, shown = work.record.row_of, dict[int, dict[str, Any]]()
         for name in [name for name in edit.stamps if name in row_of][:GRID]:
             answer = edit.entries[name][1] if name in edit.entries else Entry()
             shown[row_of[name]] = {
-                "asked": CONFIRMED if answer.asked == CONFIRMED else offers.asked_as(known, row_of[name]),
+                "asked": CONFIRMED if answer.asked == CONFIRMED else offers.asked_as(work, row_of[name]),
                 "answer": answer.label,
                 "refuses": edit.refused.get(name),
             }
-        return self._reply(said, images=_described(work, shown))
+        return self._reply(said, images=_described(work, shown), suggested=edit.suggested)
 
     def _search(self, file: io.BytesIO) -> list[dict[str, Any]]:
         work = self.work

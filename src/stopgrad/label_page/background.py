@@ -11,24 +11,32 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from threading import Event, Thread
-from typing import Any
+from typing import Any, TypeVar, cast
 
 import torch
 
 from stopgrad._utils.locks import file_lock
 from stopgrad._utils.progress import note
+from stopgrad.classifiers.checking import has_enough
 from stopgrad.errors import UsageError
+from stopgrad.jobs import earlier
 from stopgrad.jobs.classifying.classify import classify
+from stopgrad.jobs.images import ImageSource
+from stopgrad.jobs.inference.cascade import LARGE
+from stopgrad.jobs.inputs import Data, Inputs
 from stopgrad.jobs.labelling._improvement import REFITTED, replace_run
 from stopgrad.jobs.labelling._new_run import NewRun
 from stopgrad.jobs.labelling._pool import Task
+from stopgrad.jobs.labelling.checks import Forecast
 from stopgrad.jobs.labelling.commands import out_for
 from stopgrad.jobs.labelling.improving import compared, discard, finetuning, improvement_of, refitting
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.jobs.tables import check_result
 from stopgrad.label_page.device_lock import DEVICE
 from stopgrad.label_page.process import Job, Step, reason_of
+from stopgrad.labels.objects.arrays import LabelsLike
 from stopgrad.labels.record.known import KnownLabels
+from stopgrad.labels.record.record import Record
 from stopgrad.runs.memory import trim_heap
 
 SECONDS = 5.0
@@ -40,6 +48,8 @@ PAUSE = 0.5
 POOLING = 0.08
 """Largest share of a long pass that is spent on finding the neighbours in the growing pool."""
 ADAPTING, EMBEDDING, IMPROVING = "Adapting the encoder", "Embedding the images", "Improving the encoder"
+FITTING = "Finding the likely errors"
+Result = TypeVar("Result")
 
 
 class _Cancelled(Exception):
@@ -174,6 +184,8 @@ class Background:
             self._improve_encoder()
         elif self._classify.is_set() and self.work.supply.is_complete:
             self._write_classes()
+        elif self.work.checker.is_due and self.work.is_complete and _known(self.work) is not None:
+            self._forecast()
         else:
             return self._embed()
         return True
@@ -295,6 +307,31 @@ class Background:
         if self._cancel.is_set() or self._stop.is_set():
             raise _Cancelled
 
+    def _forecast(self) -> None:
+        work, self._task, self._step = self.work, FITTING, None
+        if has_enough(work.record.read().labels):
+            _ = work.record.audit_files.hashes  # or the request that begins the audit would wait for them
+            work.checker.forecast = self._on_all_images(FITTING, Forecast.of) or work.checker.forecast
+        work.checker.is_due = False
+        self._version += 1
+
+    def _on_all_images(self, title: str, call: Callable[[ImageSource, Record], Result]) -> Result | None:
+        """Do what classifies all images. None: the folder has changed meanwhile.
+
+        A large folder gets a process, since it takes long and may need more vectors.
+        """
+        work, given = self.work, self.work.inputs
+        if given.has_objects or (len(work.record.ids) < LARGE and work.supply.cheap is None):
+            with DEVICE.for_background():
+                return call(work.source, work.record)
+        opened = partial(_opened, call, given.run, given.data, work.table, given.device)
+        ids, result = self._in_process(title, opened, meanwhile=partial(self._embed, only_short=True))
+        self.work.supply.refresh()
+        self._pool_is_old = True
+        if ids != self.work.record.ids:
+            self._retry.set()
+        return cast(Result, result) if ids == work.record.ids and work is self.work else None
+
     def _write_classes(self) -> None:
         """Wait for other pages in this folder, which could choose the same free name, and then write."""
         with file_lock(self.out.with_name(f".{self.out.name}.lock"), seconds=PAUSE) as is_ours:
@@ -360,12 +397,22 @@ def _basis(work: Labelling) -> object:
     """Return what a table of classes depends on."""
     known = _known(work)
     labels = known and (known.labels.classes, known.labels.index.tobytes())
-    return work.folder.name, work.watch.listing, labels
+    table = (audit := work.record.audit()) and audit.table
+    return work.folder.name, work.watch.listing, labels, table and table.number
 
 
 def _next_task(work: Labelling) -> Task | None:
     known = _known(work)
     return None if known is None else work.next_task(known)
+
+
+def _opened(
+    call: Callable[[ImageSource, Record], Result], run: Path, data: Data, labels: LabelsLike, device: str
+) -> tuple[list[str], Result]:
+    """Open the images and their labels as `classify` does. Return their ids, and the result of a call."""
+    source, record = ImageSource.labelled(Inputs.open(run, data, labels, device))
+    earlier.resume(source, record, None)
+    return record.ids, call(source, record)
 
 
 def _classified(*arguments: Any, **named: Any) -> dict[str, Any]:

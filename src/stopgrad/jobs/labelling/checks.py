@@ -1,15 +1,57 @@
 """`stopgrad label --accuracy`: ask for the images that bring a table to an accuracy, and that show it."""
 
+from dataclasses import dataclass, replace
+
 import numpy as np
 
-from stopgrad.classifiers.audit import Audit
-from stopgrad.classifiers.checking import AUDIT, Checking, TableFigures, has_enough
-from stopgrad.classifiers.labels import AUDITED, CHOSEN
+from stopgrad.classifiers.audit import Audit, FixedTable
+from stopgrad.classifiers.checking import AUDIT, Checking, Floats, TableFigures, has_enough
+from stopgrad.classifiers.labels import AUDITED, CHOSEN, Ints, Labels
 from stopgrad.errors import UsageError
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inference import inference_for
 from stopgrad.labels.record.known import KnownLabels
 from stopgrad.labels.record.record import Record
+
+
+@dataclass(frozen=True, eq=False)
+class Forecast:
+    """What `classify` gives the readable ``rows`` (P,) of a folder, with these ``labels`` of all its images.
+
+    ``predicted`` (P,) points into their classes.
+    """
+
+    labels: Labels
+    rows: Ints
+    predicted: Ints
+    confidence: Floats
+
+    @classmethod
+    def of(cls, source: ImageSource, record: Record) -> "Forecast":
+        """Classify all images."""
+        known = record.read()
+        embedded, predictions = inference_for(source).fit(known)
+        numbers = {name: number for number, name in enumerate(known.labels.classes)}
+        predicted = np.array([numbers[name] for name in predictions.columns["class"]])
+        return cls(known.labels, embedded.rows, predicted, np.array(predictions.columns["confidence"]))
+
+    def checking(self, labels: Labels, audit: Audit) -> Checking | None:
+        """Return the work on the ``rows`` with later labels; None if these have lost a predicted class."""
+        predicted = self._numbers_in(labels)[self.predicted]
+        if (predicted < 0).any():
+            return None
+        inside = replace(labels, index=labels.index[self.rows], asked=labels.asked[self.rows])
+        return Checking.of(inside, predicted, self.confidence, audit.take(self.rows))
+
+    def added(self, labels: Labels) -> int | None:
+        """Return how many labels have come since; None if any of its own has changed."""
+        own = self.labels.known
+        kept = labels.known[own] & (self._numbers_in(labels)[self.labels.index[own]] == labels.index[own])
+        return int((labels.known & ~own).sum()) if kept.all() else None
+
+    def _numbers_in(self, labels: Labels) -> Ints:
+        numbers = {name: number for number, name in enumerate(labels.classes)}
+        return np.array([numbers.get(name, -1) for name in self.labels.classes])
 
 
 def can_check(known: KnownLabels) -> bool:
@@ -23,14 +65,17 @@ def next_checks(
     source: ImageSource, record: Record, audit: Audit, count: int
 ) -> tuple[dict[str, list[int]], TableFigures]:
     """Classify all images, and continue the table's audit. Return the rows to ask for, and the figures."""
-    known, audit.table = record.read(), (record.audit() or audit).table
-    embedded, predictions = inference_for(source).fit(known)
-    labels, columns = known.take(embedded.rows).labels, predictions.columns
-    numbers = {name: number for number, name in enumerate(labels.classes)}
-    predicted, readable = np.array([numbers[name] for name in columns["class"]]), audit.take(embedded.rows)
-    checking = Checking.of(labels, predicted, np.array(columns["confidence"]), readable)
+    audit.table = (record.audit() or audit).table
+    forecast = Forecast.of(source, record)
+    checking, readable = forecast.checking(forecast.labels, audit), audit.take(forecast.rows)
+    assert checking is not None
     rows, figures = checking.ask(count, readable)
-    positions = np.full(len(record.ids), -1)
-    positions[embedded.rows] = np.arange(len(embedded.rows))
-    record.save_audit(readable.take(positions))
-    return {AUDITED if figures["stage"] == AUDIT else CHOSEN: embedded.rows[rows].tolist()}, figures
+    save_draws(record, audit.accuracy, readable.table, forecast.rows)
+    return {AUDITED if figures["stage"] == AUDIT else CHOSEN: forecast.rows[rows].tolist()}, figures
+
+
+def save_draws(record: Record, accuracy: float, table: FixedTable | None, rows: Ints) -> None:
+    """Keep the audit of the readable ``rows`` with the record."""
+    audit, positions = Audit(accuracy), np.full(len(record.ids), -1)
+    audit.table, positions[rows] = table, np.arange(len(rows))
+    record.save_audit(audit.take(positions))

@@ -7,7 +7,7 @@ import itertools
 import time
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from threading import RLock
 from typing import Any
 
@@ -31,6 +31,7 @@ class Answer:
         before, stamp: its label and its `Labelling.stamp` when it was shown. No stamp fits any file.
         is_typed: whether the label may begin a class. One from a button must still be a class.
         refuses: a class that it does not have. Without a label, its entry then stays as it is.
+        suggested: the class of the grid of likely errors in which it was shown.
     """
 
     id: str
@@ -40,6 +41,7 @@ class Answer:
     stamp: str = ""
     is_typed: bool = True
     refuses: str = ""
+    suggested: str = ""
 
 
 @dataclass(frozen=True)
@@ -52,6 +54,7 @@ class Edit:
         orders: the order of the classes' keys before and after it.
         stamps: of all images that it is about, in the order in which they were shown.
         refused: the class that some of these are not of.
+        suggested: that of its answers.
     """
 
     number: int
@@ -60,6 +63,7 @@ class Edit:
     orders: tuple[list[str], list[str]]
     stamps: dict[str, str]
     refused: dict[str, str] = field(default_factory=dict)
+    suggested: str = ""
 
 
 class Editor:
@@ -118,18 +122,22 @@ class Editor:
             Conflict: if an image, its label or the class is no longer what the person saw.
         """
         with self._lock:
-            record, classes = work.record, set(work.record.read().labels.classes)
+            record, before = work.record, work.record.read().labels
             stamps = {one.id: work.stamp(record.row_of[one.id]) for one in answers}
             for one in answers:
                 if one.stamp and one.stamp != stamps[one.id]:
                     raise Conflict(f"Not saved: the file {one.id} has changed since it was shown.")
-                if one.label and not one.is_typed and one.label not in classes:
+                if one.label and not one.is_typed and one.label not in before.classes:
                     raise Conflict(f"Not saved: there is no class '{one.label}' any more.")
+                if one.refuses and one.refuses == _entry(before, record.row_of[one.id]).label != one.before:
+                    raise Conflict(f"Not saved: {one.id} has meanwhile been labelled '{one.refuses}'.")
             refused = {one.id: one.refuses for one in answers if one.refuses}
             refused = {image: own for image, own in refused.items() if image not in self.refused(own)}
             rows = {record.row_of[one.id]: one for one in answers if one.label or not one.refuses}
             changes = {row: Entry(one.label, one.asked) for row, one in rows.items()}
             edit = self._save(work, changes, {row: one.before for row, one in rows.items()}, stamps, refused)
+            if edit is not None:
+                self._done[-1] = replace(edit, suggested=answers[0].suggested)
             labels = record.read().labels
             if kept := sum(not entry.label and labels.known[row] for row, entry in changes.items()):
                 return f"A subfolder or another table still gives {counted(int(kept), 'image')} a label."

@@ -24,6 +24,7 @@ from stopgrad.jobs.labelling._first_look import MOST, FirstLook
 from stopgrad.jobs.labelling._new_run import NewRun
 from stopgrad.jobs.labelling._pool import FIRST, Pool, Supply, Task
 from stopgrad.jobs.labelling._watch import FolderWatch
+from stopgrad.jobs.labelling.checker import Checker
 from stopgrad.labels.objects.arrays import LabelsLike
 from stopgrad.labels.record.known import KnownLabels
 from stopgrad.labels.record.record import Record
@@ -37,12 +38,15 @@ class Labelling:
         encoder: the run with the images, or the `NewRun` that is still being adapted.
         supply: computes the vectors.
         pool: the vectors so far. It is replaced as more are computed.
+        checker: leads to a table with a stated accuracy.
         watch: tells when the images have to be found again.
     """
 
     def __init__(self, inputs: Inputs, record: Record, encoder: ImageSource | NewRun) -> None:
         self.inputs, self.record, self.encoder = inputs, record, encoder
         record.read()  # a wrong table is reported before any long work
+        record.audit()
+        self.checker = Checker(record)
         images = folder_of(record.settings)
         self.watch = FolderWatch(
             images if isinstance(images, Path) else None, [self.folder, record.path.parent]
@@ -142,7 +146,7 @@ class Labelling:
             status = os.stat(path)
         except OSError:
             return ""
-        return f"{status.st_size}-{status.st_mtime_ns}"
+        return f"{status.st_size}-{status.st_mtime_ns}-{status.st_ino}"  # two files may swap their names
 
     def skipped(self) -> list[Skipped]:
         """Return the files that are left out, as far as they have been read."""

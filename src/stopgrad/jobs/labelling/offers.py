@@ -6,12 +6,11 @@ from typing import NamedTuple
 import numpy as np
 
 from stopgrad.classifiers import choice
-from stopgrad.classifiers.labels import CHOSEN, CONFIRMED, RANDOM, RESERVED, SKIPPED, Ints
+from stopgrad.classifiers.labels import AUDITED, CHOSEN, CONFIRMED, RANDOM, RESERVED, SKIPPED, Ints
 from stopgrad.classifiers.sample import RandomSample
 from stopgrad.jobs.labelling import _preview as preview
 from stopgrad.jobs.labelling._pool import drawable
 from stopgrad.jobs.labelling.labelling import Labelling
-from stopgrad.labels.record.known import KnownLabels
 from stopgrad.stored.run import Run
 
 
@@ -30,6 +29,8 @@ def next_images(work: Labelling, only_random: bool = False) -> list[choice.Offer
     inside = known.take(pool.rows)
     chosen = [] if only_random else choice.chosen_round(pool.space, inside.labels, inside.lots)
     chosen = [offer._replace(row=int(pool.rows[offer.row])) for offer in chosen]
+    drawn = work.checker.drawn()
+    chosen = [choice.Offer(offer.row, AUDITED) if offer.row in drawn else offer for offer in chosen]
     return choice.with_random(chosen, known.labels, drawable(known, pool.unreadable))
 
 
@@ -37,18 +38,20 @@ def skipped_images(work: Labelling) -> list[choice.Offer]:
     """Return the images that the person has skipped."""
     known = work.record.read()
     rows = np.flatnonzero(~known.labels.known & (known.labels.asked == SKIPPED)).tolist()
-    return [choice.Offer(row, asked_as(known, row)) for row in rows]
+    return [choice.Offer(row, asked_as(work, row)) for row in rows]
 
 
-def asked_as(known: KnownLabels, row: int) -> str:
+def asked_as(work: Labelling, row: int) -> str:
     """Return how the answer counts for an image that is shown alone, and without a suggestion."""
-    return RANDOM if known.lots[row] < RESERVED else CHOSEN
+    if row in work.checker.drawn():
+        return AUDITED
+    return RANDOM if work.record.read().lots[row] < RESERVED else CHOSEN
 
 
 def likely_members(work: Labelling, name: str, refused: Sequence[int], count: int) -> Ints:
     """Return unlabelled images that seem to be of a class, but for the ``refused``; the surest first."""
-    pool = work.pool
-    inside, places = work.record.read().take(pool.rows), np.flatnonzero(np.isin(pool.rows, refused))
+    pool, left_out = work.pool, [*refused, *work.checker.drawn()]
+    inside, places = work.record.read().take(pool.rows), np.flatnonzero(np.isin(pool.rows, left_out))
     return pool.rows[choice.of_class(pool.space, inside.labels, inside.lots, name, places.tolist(), count)]
 
 
@@ -61,7 +64,7 @@ def members(work: Labelling, name: str, predicted: bool) -> list[Member]:
     number = labels.classes.index(name)
     if predicted:
         classes, leads = preview.predictions(pool, known)
-        rows = np.flatnonzero(~labels.known & (classes == number))
+        rows = np.setdiff1d(np.flatnonzero(~labels.known & (classes == number)), work.checker.drawn())
         return [Member(row, "", CONFIRMED) for row in rows[np.argsort(leads[rows])].tolist()]
     rows = np.flatnonzero(labels.index == number)
     members = [Member(row, name, str(labels.asked[row])) for row in rows.tolist()]
@@ -71,6 +74,7 @@ def members(work: Labelling, name: str, predicted: bool) -> list[Member]:
     doubt, instead = preview.doubts(pool, known, matrix)
     # Hints would bring the labels that test the classifier closer to it, and so raise its accuracy.
     is_test = RandomSample.of(labels, known.lots, known.later).labelled
+    is_test[work.checker.drawn()] = True
     doubt[is_test] = instead[is_test] = -1
     names = (*labels.classes, None)
     members.sort(key=lambda member: -doubt[member.row])

@@ -4,17 +4,6 @@ import { button, drawChoice, loaded, redraw, tickable, tickedIn } from "./elemen
 import { store } from "./store.js";
 import { Sight, View } from "./view.js";
 
-/** The images that were unticked in a class. They outlast a reload, unless the browser keeps nothing. */
-function unticked(name, ids) {
-  const key = `unticked ${store.table} ${name}`;
-  try {
-    if (ids) sessionStorage.setItem(key, JSON.stringify(ids));
-    return JSON.parse(sessionStorage.getItem(key)) ?? [];
-  } catch {
-    return [];
-  }
-}
-
 export class Grid extends View {
   shown = { images: [] }; // with their class
   sight = new Sight(600, 0.9);
@@ -41,7 +30,7 @@ export class Grid extends View {
     if (store.classes.length < 2) return undefined;
     let images = (await store.current(store.grids.get(name) ?? [])).filter(({ label }) => !label);
     if (!images.length) {
-      const earlier = unticked(name);
+      const earlier = store.kept(`unticked ${name}`) ?? [];
       images = (await store.post("grid", { name })).map((one) => ({ ...one, refuses: earlier.includes(one.id) }));
     }
     const tiles = images.map((one) => tickable(one, !one.refuses));
@@ -63,7 +52,7 @@ export class Grid extends View {
     const ticked = tickedIn(this.tiles), { name, images } = this.shown;
     for (const one of images) one.refuses = !ticked.has(one.id);
     store.grids.set(name, images);
-    unticked(name, images.filter(({ refuses }) => refuses).map(({ id }) => id));
+    store.keep(`unticked ${name}`, images.filter(({ refuses }) => refuses).map(({ id }) => id));
     this.draw();
   }
 

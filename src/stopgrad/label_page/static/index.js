@@ -1,5 +1,6 @@
 // The part "Label": its views, the history that they share, and the summary beside them.
 import { make, ROOT } from "../page.js";
+import { Check } from "./check.js";
 import { button } from "./elements.js";
 import { Grid } from "./grid.js";
 import { listenToKeys } from "./keys.js";
@@ -8,12 +9,14 @@ import { Questions } from "./questions.js";
 import { Review } from "./review.js";
 import { Duplicates, Search } from "./similar.js";
 import { Single } from "./single.js";
+import { Statement } from "./statement.js";
 import { store } from "./store.js";
 import { Summary } from "./summary.js";
 
 const VIEWS = [
   ["", "One by one", Single],
   ["grid", "Many at once", Grid],
+  ["check", "Check", Check],
   ["review", "Review", Review],
   ["search", "Search", Search],
   ["duplicates", "Duplicates", Duplicates],
@@ -54,13 +57,14 @@ export class Label {
     const [here, title, Shown] = VIEWS.find(([path]) => path === item) ?? VIEWS[0];
     const { root, left: { signal } } = this;
     document.title = `${title} · stopgrad`;
+    await store.settled(); // or the view could show images that are just being labelled
     await store.look();
     if (signal.aborted) return;
     store.error = "";
     const links = VIEWS.map(([path, textContent]) => make("a", {
       href: path ? `${ROOT}label/${path}` : `${ROOT}label`, textContent, ...(path === here && { "aria-current": "page" }),
     }));
-    const view = new Shown(query), past = new History(), beside = [new Questions(), new Progress(), new Summary()];
+    const view = new Shown(query), past = new History(), beside = [new Questions(), new Statement(), new Progress(), new Summary()];
     const fault = make("p", { className: "wrong", role: "alert" });
     root.className = "label";
     root.append(

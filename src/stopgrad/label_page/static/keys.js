@@ -18,7 +18,7 @@ function pressed(event, root) {
   if (name === "Escape") document.activeElement.blur();
   if (kind === "text" || (kind === "empty" && isCharacter) || (kind === "control" && name === "Enter")) return;
   const buttons = event.altKey ? [] : [...root.querySelectorAll("button[aria-keyshortcuts]")];
-  const button = buttons.find((one) => one.ariaKeyShortcuts.split(" ").includes(name));
+  const button = buttons.find((one) => one.ariaKeyShortcuts.split(" ").includes(name) && !one.closest("[hidden]"));
   if (button) {
     event.preventDefault();
     if (!event.repeat) button.click();

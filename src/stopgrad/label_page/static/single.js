@@ -1,45 +1,37 @@
 // Label one image after the other.
 import { make } from "../page.js";
-import { button, counted, drawNames, enlarge, hint, labelLink, loaded, picture, redraw, tile } from "./elements.js";
+import { Answers } from "./answers.js";
+import { button, counted, enlarge, labelLink, loaded, picture, redraw, tile } from "./elements.js";
 import { store } from "./store.js";
 import { Sight, View } from "./view.js";
 
-const DIGITS = [..."1234567890"], SIDE = 768;
+const SIDE = 768;
 const AHEAD = 6; // pictures that are loaded before their turn
 const WHY = {
   chosen: "Chosen because its label helps with many others.",
   random: "Drawn at random, so there is no suggestion.",
+  audit: "Drawn at random for the audit, so there is no suggestion.",
 };
 
 export class Single extends View {
   queue = []; // the first one is on the screen
   isQueueCurrent = true;
   sight = new Sight(300, 0.5);
+  answers = new Answers((label, isTyped) => this.answer(label, isTyped));
 
   constructor(query) {
     super(query);
     this.stage = make("div", { className: "stage" });
-    this.classes = make("div", { className: "classes" });
     this.recent = make("div", { className: "tiles recent" });
-    this.names = make("datalist", { id: "classes" });
-    this.name = make("input", { type: "text", id: "name", className: "takes-letters", autocomplete: "off", maxLength: 100 });
-    this.name.setAttribute("list", "classes");
     this.random = make("input", { type: "checkbox", checked: query.has("random") });
     this.random.onchange = () => this.restart({ random: this.random.checked });
     this.skipped = button("", "", () => this.restart({ skipped: !this.query.has("skipped") }));
-    const form = make(
-      "form", {}, make("label", { htmlFor: "name" }, "Type a class"), this.name, make("button", {}, hint("Enter"), "Save"), this.names,
-    );
-    form.onsubmit = (event) => {
-      event.preventDefault();
-      this.answerTyped(this.name.value.trim());
-    };
     const tools = make(
-      "div", { className: "buttons" }, button("Skip", "ArrowRight", () => this.answer("")),
+      "div", { className: "buttons" }, button("Skip", "ArrowRight", () => this.answers.choose("")),
       button("Enlarge", "+", () => this.queue.length && enlarge(this.queue[0])), this.skipped,
     );
     const answers = make(
-      "div", { className: "answers" }, form, this.classes, tools,
+      "div", { className: "answers" }, this.answers.form, this.answers.buttons, tools,
       make("label", { className: "note" }, this.random, " Only random images, to measure the accuracy"),
     );
     this.element.append(make("div", { className: "single" }, this.stage, answers), this.recent);
@@ -77,7 +69,7 @@ export class Single extends View {
     const shown = element ? [element] : [];
     this.stage.replaceChildren(...shown);
     this.sight.watch(shown);
-    if (!store.classes.length) this.name.focus({ preventScroll: true });
+    if (!store.classes.length) this.answers.field.focus({ preventScroll: true });
   }
 
   changedOutside({ labels }) {
@@ -85,15 +77,15 @@ export class Single extends View {
     if (labels || !this.queue.length) this.load();
   }
 
-  travelled({ way, images, name }) {
-    const isOwn = way === "undo" && images.length === 1 && !name;
+  travelled({ way, images, name, suggested }) {
+    const isOwn = way === "undo" && images.length === 1 && !name && !suggested;
     if (isOwn) this.queue = [images[0], ...this.queue.filter(({ id }) => id !== images[0].id)];
     if (way === "redo") this.queue = this.queue.filter(({ id }) => !images.some((one) => one.id === id));
     this.changedOutside({ labels: true });
   }
 
   /** Saves the class of the image on the screen; no name skips it. */
-  answer(label, isTyped = false) {
+  answer(label, isTyped) {
     const [now] = this.queue;
     if (!now || !this.mayAnswer()) return undefined;
     return store.answer([[now, { label, asked: label ? now.asked : "skipped", is_typed: isTyped }]], () => {
@@ -101,16 +93,6 @@ export class Single extends View {
       if (!this.queue.length) this.remember({ skipped: false });
       this.load();
     });
-  }
-
-  async answerTyped(name) {
-    const saving = name && this.answer(name, true);
-    if (!saving) return;
-    this.name.value = ""; // at once, since the next name may be typed before the reply comes
-    if (/^\p{L}/u.test(name)) this.name.blur(); // after a name such as 1+, the next one needs the digits too
-    if (await saving || this.name.value) return;
-    this.name.value = name;
-    this.name.focus();
   }
 
   draw() {
@@ -124,12 +106,7 @@ export class Single extends View {
     this.skipped.hidden = !skipped && !isOfSkipped;
     const words = isOfSkipped ? "Back to new images" : `Show ${counted(skipped ?? 0, "skipped image")}`;
     redraw(this.skipped, words, () => [words]);
-    drawNames(this.names);
-    const suggestion = now?.suggestion;
-    redraw(this.classes, [classes, suggestion], () => classes.flatMap((name, i) => {
-      const keys = [DIGITS[i], name === suggestion && "Enter"].filter(Boolean).join(" ");
-      return name ? button(name, keys, () => this.answer(name), { className: name === suggestion ? "main" : "" }) : [];
-    }));
+    this.answers.draw(now?.suggestion);
     const recent = store.summary?.recent ?? [];
     redraw(this.recent, recent, () => recent.map((one) => tile(one, one.label ? labelLink(one) : "(no label)")));
   }

@@ -20,6 +20,7 @@ class Store extends EventTarget {
   isChanging = false;
   grids = new Map(); // class -> the images of its grid that is not confirmed yet
   uploads = []; // the files that were searched for
+  #kept = new Map();
   #turn = 0; // counts the changes, so that no earlier reply replaces their state
   #shown = {}; // the state that the views have loaded their images for
 
@@ -29,6 +30,33 @@ class Store extends EventTarget {
 
   emit(name, detail) {
     this.dispatchEvent(new CustomEvent(name, { detail }));
+  }
+
+  /** Shows why something was not done. */
+  refuse(words) {
+    this.error = words;
+    this.emit("change");
+  }
+
+  /** Remembers what is not saved yet. It outlasts a reload, unless the browser keeps nothing. */
+  keep(key, value) {
+    this.#kept.set(key, JSON.stringify(value));
+    try {
+      sessionStorage.setItem(`${key} ${this.table}`, this.#kept.get(key));
+    } catch { /* it lasts until the reload */ }
+  }
+
+  kept(key) {
+    try {
+      return JSON.parse(this.#kept.get(key) ?? sessionStorage.getItem(`${key} ${this.table}`));
+    } catch {
+      return null;
+    }
+  }
+
+  /** Resolves once no change is under way. */
+  async settled() {
+    while (this.isChanging) await new Promise((resolve) => { this.addEventListener("change", resolve, { once: true }); });
   }
 
   get(path, query) {
@@ -77,12 +105,14 @@ class Store extends EventTarget {
 
   /** Undoes or redoes the edit that the button names. A grid that is taken back returns as it was. */
   travel(way) {
-    return this.change(way, {}, ({ images }) => {
+    return this.change(way, {}, ({ images, suggested }) => {
+      const given = ({ answer }) => (answer === suggested ? undefined : { label: answer, is_typed: true });
+      if (suggested) this.keep("check", way === "undo" ? { name: suggested, images: images.map((one) => ({ ...one, given: given(one) })) } : null);
       const names = images.map((one) => one.refuses ?? (one.asked === "confirmed" && !one.label ? one.answer : null));
-      const name = way === "undo" && names.every((one) => one && one === names[0]) ? names[0] : undefined;
+      const name = way === "undo" && !suggested && names.every((one) => one && one === names[0]) ? names[0] : undefined;
       if (name) this.grids.set(name, images);
       else if (way === "redo") this.grids.clear();
-      this.emit("travel", { way, images, name });
+      this.emit("travel", { way, images, name, suggested });
     }, { number: this.state[way].number });
   }
 

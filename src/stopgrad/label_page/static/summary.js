@@ -22,7 +22,7 @@ function figuresOf({ headline, verdict, new_groups: newGroups, classes, confusio
   const mistakes = confusions.slice(0, CONFUSIONS).map((one) => `${one.label} taken for ${one.predicted} (${one.images})`);
   return [
     ...warnings.map((textContent) => make("p", { className: "wrong", textContent })),
-    make("h2", { textContent: headline ? `Accuracy: ${headline}` : "Accuracy" }),
+    make("h2", { textContent: `Accuracy on new images${headline ? `: ${headline}` : ""}` }),
     make("p", { textContent: newGroups ? `${verdict} On new groups: ${newGroups.text}.` : verdict }),
     make("h2", { textContent: `${number(labelled)} of ${number(images)} labelled` }), classTable(classes, "labels"),
     ...(mistakes.length ? [note(`Usual mistakes: ${mistakes.join(", ")}.`)] : []),
@@ -41,12 +41,13 @@ function improvedOf({ says, runs }) {
   if (!runs.length) return [make("p", { textContent: says })];
   const rows = runs.map(({ accuracy, right }, at) => [at ? "after" : "before", accuracy ?? "?", right ?? "?"]);
   const missing = runs.some(({ accuracy }) => !accuracy) ? [note("To compare the two, an accuracy needs more random labels.")] : [];
-  return [make("p", { textContent: says }), table(["encoder", "accuracy", "random images right"], rows), ...missing];
+  return [make("p", { textContent: says }), table(["encoder", "on new images", "random images right"], rows), ...missing];
 }
 
-function classifiedOf({ images, out, labels, classes, notes, headline, verdict }, isOutdated) {
+function classifiedOf({ images, out, labels, classes, notes, headline, verdict, this_table: audit }, isOutdated) {
   if (isOutdated) return [note(`The labels, the images or the encoder have changed since ${out} was written. Write it again.`)];
-  const accuracy = headline ? ` Its accuracy is ${headline}.` : ` ${verdict}`;
+  let accuracy = headline ? ` On new images like these, the accuracy is ${headline}.` : ` ${verdict}`;
+  if (audit?.audited || audit?.stage === "done") accuracy = ` This table is ${audit.text}.`;
   const textContent = `${number(images)} images are in ${out}, from ${number(labels)} labels.${accuracy}`;
   return [make("p", { textContent }), classTable(classes ?? [], "images"), ...notes.map(sentence)];
 }

@@ -35,7 +35,7 @@ from stopgrad.labels.interpreter import same
 from stopgrad.labels.label_kinds import check_repeats
 from stopgrad.labels.objects.arrays import LabelsLike, is_in_memory
 from stopgrad.labels.record import sharing
-from stopgrad.labels.record.audit_file import read_audit, save_audit
+from stopgrad.labels.record.audit_file import AuditFiles
 from stopgrad.labels.record.defaults import Defaults, is_copy
 from stopgrad.labels.record.folder import Folder
 from stopgrad.labels.record.groups import add_groups_of_run, batches_in, groupings_of, names_in
@@ -84,6 +84,8 @@ class Record:
         self.images, self.own = self.folder.images, own
         self._contents = Contents(self.images.part, root or Path(), RunFolder(run).splits)
         self.ids, self.row_of = self._contents.ids, self._contents.row_of
+        workers = 0 if writing else self.images.part.workers  # a server must not fork
+        self.audit_files = AuditFiles(self.images.part, workers)
         scope = Scope(self._contents, RunFolder(run), own, self.images.classes or (), writing)
         self.finder = Finder(self.folder, scope, self._places, defaults)
         self._layers = self._find(labels)
@@ -235,13 +237,13 @@ class Record:
 
     def audit(self) -> Audit | None:
         """Return the audit of the last table that has one."""
-        found = (read_audit(table.folder, self.images.part) for table in reversed(self._layers.tables))
+        found = (self.audit_files.read(table.folder) for table in reversed(self._layers.tables))
         return next(filter(None, found), None)
 
     def save_audit(self, audit: Audit) -> None:
         """Keep an audit with the table that is written."""
         with self._changing():
-            save_audit(audit, self._layers.tables[-1].folder, self.images.part)
+            self.audit_files.save(audit, self._layers.tables[-1].folder)
 
     def disputed(self) -> dict[int, Entry]:
         """Return the page's answer for the rows that an editor has changed too. `save` brings it back."""

@@ -1,0 +1,114 @@
+"""What the page asks for until its table is accurate enough. Rows are those of the folder.
+
+A request only reads the last `Forecast`, so it never waits for a fit. The next one is made in the background.
+"""
+
+from threading import RLock
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from stopgrad.classifiers.audit import Audit
+from stopgrad.classifiers.checking import AUDIT, CHECK, Checking, has_enough
+from stopgrad.classifiers.labels import Ints
+from stopgrad.jobs.labelling.checks import Forecast, save_draws
+from stopgrad.labels.record.record import Record
+
+GOAL, LABELS, WAITING = "goal", "labels", "waiting"
+"""The stages before those of `Checking`: no accuracy is named, the labels are too few, or a fit is due."""
+GROWTH = 0.05
+"""Share by which the labels grow between two fits, unless that is less than a round."""
+
+
+class Round(NamedTuple):
+    """The ``rows`` to show in a ``stage``. Those of a grid are all predicted as the class ``name``."""
+
+    stage: str
+    rows: tuple[int, ...] = ()
+    name: str | None = None
+
+
+class Checker:
+    """The way to the accuracy that is kept with a ``record``. Any thread may use it.
+
+    Attributes:
+        forecast: the last fit.
+        is_due: whether the person is checking, and the next fit should begin.
+    """
+
+    def __init__(self, record: Record) -> None:
+        self._record, self._lock = record, RLock()
+        self.forecast: Forecast | None = None
+        self.is_due = False
+        self._last: tuple[tuple[object, ...], Checking | None, dict[str, Any]] | None = None
+
+    def aim_at(self, accuracy: float) -> None:
+        """Name the accuracy, as for an `Audit`. One that is under way goes on."""
+        with self._lock:
+            audit = Audit(accuracy)
+            audit.table = (self._record.audit() or audit).table
+            self._record.save_audit(audit)
+
+    def drawn(self) -> Ints:
+        """Return the rows that the audit has drawn. No class may be suggested for them."""
+        table = (audit := self._record.audit()) and audit.table
+        return np.empty(0, np.int64) if table is None else table.drawn[table.drawn >= 0]
+
+    def figures(self) -> dict[str, Any]:
+        """Return the ``stage``, and as much of the `TableFigures` as is known."""
+        return self._now()[1]
+
+    def next_round(self, count: int) -> Round:
+        """Return up to ``count`` images to look at. Any draws are saved."""
+        with self._lock:
+            (checking, figures), forecast = self._now(), self.forecast
+            audit, labels, stage = self._record.audit(), self._record.read().labels, figures["stage"]
+            if checking is None or forecast is None or audit is None:
+                self.is_due |= stage == WAITING
+                return Round(stage)
+            added = forecast.added(labels)
+            if stage == CHECK:
+                places, name = _grid(checking, min(figures["to_check"], count * len(labels.classes)), count)
+            elif stage == AUDIT:
+                table, name = checking.with_draws(0, audit.random), None
+                is_new = checking.audit is None or table.index is not checking.audit.index
+                if is_new and added != 0:  # the classes that it fixes should profit from all labels
+                    self.is_due = True
+                    return Round(WAITING)
+                if not len(table.waiting(checking.labels)):
+                    table = checking.with_draws(count, audit.random)
+                    save_draws(self._record, audit.accuracy, table, forecast.rows)
+                places = table.waiting(checking.labels)[:count]
+            else:
+                return Round(stage)
+            self.is_due |= added is None or added >= max(count, GROWTH * labels.known.sum())
+            return Round(stage, tuple(forecast.rows[places].tolist()), name)
+
+    def _now(self) -> tuple[Checking | None, dict[str, Any]]:
+        with self._lock:
+            basis = known, audit, forecast = self._record.read(), self._record.audit(), self.forecast
+            if self._last is None or self._last[0] != basis:
+                checking, figures = None, dict[str, Any](stage=GOAL)
+                if audit is not None and not has_enough(known.labels):
+                    figures = {"stage": LABELS, "goal": audit.accuracy}
+                elif audit is not None:
+                    checking = forecast and forecast.checking(known.labels, audit)
+                    figures = dict(checking.figures()) if checking else _without_fit(self._record, audit)
+                self._last = basis, checking, figures
+            return self._last[1:]
+
+
+def _without_fit(record: Record, audit: Audit) -> dict[str, Any]:
+    """Return the statement, which does not depend on any prediction."""
+    labels = record.read().labels
+    count = len(labels.index)
+    figures = Checking.of(labels, np.zeros(count, np.int64), np.ones(count), audit).figures()
+    return {**figures, "stage": WAITING, "to_check": None, "to_audit": None}
+
+
+def _grid(checking: Checking, among: int, count: int) -> tuple[Ints, str]:
+    """Return up to ``count`` likely errors, of the class that is commonest ``among`` the likeliest."""
+    rows = checking.likeliest_errors(checking.figures()["to_check"])
+    predicted = checking.predicted[rows]
+    number = int(np.bincount(predicted[:among]).argmax())
+    return rows[predicted == number][:count], checking.labels.classes[number]

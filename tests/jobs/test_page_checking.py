@@ -1,0 +1,115 @@
+"""The page's way to a table with a stated accuracy."""
+
+from collections import Counter
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+import stopgrad as sg
+
+from ..prepared import draw
+from .conftest import rows_of
+from .test_page import FILE, open_page
+
+COUNT, GIVEN = 300, 45
+
+
+def kind(name):
+    return "abc"[int(Path(name).stem) % 3]
+
+
+def images(numbers):
+    noise = np.random.default_rng(numbers[0]).normal(0, 22, (len(numbers), 48))
+    looks = 100 + 75 * np.eye(48)[np.array(numbers) % 3] + noise
+    return draw("data", {f"{i}.png": look.clip(0, 255) for i, look in zip(numbers, looks, strict=True)})
+
+
+@pytest.fixture
+def page(prepared, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    prepared(images(range(COUNT)), "run", workers=0)
+    Path("data/broken.png").write_bytes(Path("data/0.png").read_bytes()[:60])
+    FILE.write_text("id,label,asked\n" + "".join(f"{i}.png,{kind(str(i))},chosen\n" for i in range(GIVEN)))
+    page = open_page("run")
+    assert page.post("check").json()["stage"] == "goal"
+    page.post("goal", json={"accuracy": 90}).raise_for_status()
+    return page
+
+
+def next_round(page):
+    """Ask as the view does, and do the work of the background in between."""
+    while True:
+        found = page.post("check").json()
+        while page.background._advance():
+            pass
+        if found["stage"] != "waiting":
+            return found
+
+
+def go_on(page, until):
+    """Answer until a stage, and return its round."""
+    while (found := next_round(page))["stage"] not in (until, "done"):
+        page.post("labels", json=[one | {"label": kind(one["id"])} for one in found["images"]])
+    return found
+
+
+def figures(page):
+    return page.get("state").json()["check"]
+
+
+def test_the_statement_is_about_the_table_that_classify_writes_also_tomorrow(page):
+    first = next_round(page)
+    classes = sg.classify("run", labels=FILE, quiet=True).table.set_index("id")
+    shown = classes.loc[[one["id"] for one in first["images"]]]
+    assert set(shown["class"]) == {first["name"]}
+    assert shown["confidence"].max() < classes["confidence"].median()
+
+    go_on(page, "done")
+    stated, result = figures(page), sg.classify("run", labels=FILE, quiet=True)
+    assert result["this_table"] == stated
+    table = result.table.dropna(subset="class")
+    assert (table["class"] == table["id"].map(kind)).mean() >= stated["at_least"] >= 0.9
+    asked = Counter(row["asked"] for row in rows_of(FILE))
+    assert asked == {"chosen": GIVEN, "confirmed": asked["confirmed"], "audit": stated["audited"]}
+
+    page = open_page("run")
+    assert figures(page)["goal"] == 0.9
+    assert (next_round(page)["stage"], figures(page)) == ("done", stated)
+    page.post("rename", json={"old": "a", "new": "z"})
+    assert (next_round(page)["stage"], figures(page)) == ("done", stated)
+    page.post("goal", json={"accuracy": 99})
+    assert next_round(page)["stage"] != "done"
+    assert figures(page)["at_least"] == stated["at_least"]
+
+
+def test_drawn_images_stay_the_same_and_get_no_suggestion_anywhere(page):
+    drawn = [one["id"] for one in go_on(page, "audit")["images"]]
+    assert [one["id"] for one in next_round(open_page("run"))["images"]] == drawn
+    for name in "abc":
+        predicted = page.post("members", json={"name": name, "predicted": True, "count": COUNT}).json()
+        shown = [*predicted["images"], *page.post("grid", json={"name": name}).json()]
+        assert {one["id"] for one in shown}.isdisjoint(drawn)
+    answers = [{"id": name, "label": kind(name), "asked": "audit"} for name in drawn[:5]]
+    undo = page.post("labels", json=answers).json()["state"]["undo"]
+    assert figures(page)["audited"] == 5
+    back = page.post("undo", params={"number": undo["number"]}).json()
+    assert {one["asked"] for one in back["images"]} == {"audit"}
+    assert figures(page)["audited"] == 0
+    assert [one["id"] for one in next_round(page)["images"]] == drawn
+
+
+@pytest.mark.ci
+def test_an_audit_begins_only_with_all_images_and_all_labels(page):
+    assert page.post("check").json()["stage"] == "waiting"
+    assert not page.background.work.is_complete
+    while (found := page.post("check").json())["stage"] != "audit":
+        page.post("labels", json=[one | {"label": kind(one["id"])} for one in found["images"][:3]])
+        if found["stage"] == "waiting":
+            page.background._advance()
+    record = page.background.work.record
+    table = sg.classify("run", labels=FILE, quiet=True).table.dropna(subset="class")
+    assert page.background.work.checker.forecast.added(record.read().labels) == 0
+    fixed = record.audit().table
+    assert [fixed.classes[number] for number in fixed.index if number >= 0] == table["class"].tolist()
+    assert len(table) == COUNT
