@@ -85,7 +85,7 @@ def made(tmp_path_factory):
         patch.setenv("XDG_CACHE_HOME", str(project.parent / ".cache"))
         adapter = sg.Adapter(labels=project / "labels.csv", out=project / "run", quiet=True, **SMALL)
         adapter.fit(project / "photos")
-        sg.classify(project / "run", quiet=True)
+        sg.classify(project / "run", quiet=True, report=project / "result.html")
         yield adapter, project
 
 
@@ -112,6 +112,7 @@ def test_no_shared_file_has_a_path_a_patient_or_a_picture(traced, made, tmp_path
     report = (run / "report.html").read_bytes()
     assert leaks(report, project) == {"patient", "picture"}  # it is there to show the images
     assert b"stopgrad adapt --config run/config.yaml" in report
+    assert leaks((project / "result.html").read_bytes(), project) == {"patient", "picture"}
     private = b"".join(file.read_bytes() for file in run.glob("classifier-examples/*"))
     assert leaks(private, project) == {"patient", "picture"}
 

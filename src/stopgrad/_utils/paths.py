@@ -9,7 +9,9 @@ from pathlib import PureWindowsPath
 
 from stopgrad.errors import UsageError, without_credentials
 
-_DEVICE = re.compile(r"(CON|PRN|AUX|NUL|(COM|LPT)[1-9¹²³]) *(\.|$)", re.IGNORECASE)
+DEVICE = re.compile(r"(CON|PRN|AUX|NUL|CON(IN|OUT)\$|(COM|LPT)[1-9¹²³]) *(\.|$)", re.IGNORECASE)
+FORBIDDEN = re.compile(r'[<>:"|?*\x00-\x1f]')
+"""The names and the characters that Windows does not allow."""
 
 
 @contextmanager
@@ -50,9 +52,9 @@ def check_name(out: object) -> None:
     """On Windows, raise `UsageError` if the path of an output has a name that is forbidden there."""
     path = PureWindowsPath(str(out))
     for name in path.parts[bool(path.anchor) :] if sys.platform == "win32" else ():
-        if found := re.search(r'[<>:"|?*\x00-\x1f]', name):
+        if found := FORBIDDEN.search(name):
             raise UsageError(f"{out}: Windows forbids {found[0]!r} in names; choose another name")
-        if found := _DEVICE.match(name):
+        if found := DEVICE.match(name):
             raise UsageError(f"{out}: Windows keeps the name {found[1]} for a device; choose another name")
 
 

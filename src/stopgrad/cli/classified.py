@@ -11,7 +11,8 @@ def lines_of(result: dict[str, Any]) -> list[str]:
     """Return the tables of classes and counts, and the facts below them."""
     how = f"from {result['labels']:,} labels" if result["fitted"] else "with the saved classifier"
     lines = _shift(result["shift"]) if result.get("shift") else []
-    lines += [f"{result['images']:,} images in {result['out']}, {how}", ""]
+    where = f" in {result['out']}" if result["out"] else ""
+    lines += [f"{result['images']:,} images{where}, {how}", ""]
     if result["classes"]:
         lines += _classes(result["classes"], result["scored_on"])
     for way, parts in result["counts"].items():
@@ -105,7 +106,7 @@ def _facts(result: dict[str, Any]) -> dict[str, str]:
     facts["flags"] = f"unfamiliar images: {result['unfamiliar']:,}, doubtful labels: {result['doubtful']:,}"
     if result["cut_off"]:
         facts["flags"] += f", images with content that was cut off: {result['cut_off']:,}"
-    facts |= {key: result[key] for key in ("maps", "classifier", "onnx") if result[key]}
+    facts |= {key: result[key] for key in ("report", "folders", "maps", "classifier", "onnx") if result[key]}
     if exported := result.get("onnx_model"):
         facts["onnx"] += f" ({_exported(exported, bool(result['classes']))})"
     return facts

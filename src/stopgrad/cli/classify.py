@@ -8,6 +8,7 @@ import typer
 from stopgrad.cli.classified import lines_of
 from stopgrad.cli.options import Batch, DataSets, Device, Folder, Run, Tile, Without, with_sets
 from stopgrad.cli.output import Json, Quiet, at_work, remarks, show
+from stopgrad.errors import UsageError
 
 app = typer.Typer()
 
@@ -16,9 +17,9 @@ app = typer.Typer()
 def classify(
     run: Run,
     out: Annotated[
-        Path,
+        Path | None,
         typer.Option(help="Where to write the result. A table (.csv, .parquet) or a map (.tif, .geojson)."),
-    ],
+    ] = None,
     data: Folder = None,
     labels: Annotated[
         str | None,
@@ -54,17 +55,28 @@ def classify(
         typer.Option("--align", help="Adjust the saved classifier to images of another lab or camera."),
     ] = False,
     without: Without = None,
+    report: Annotated[
+        Path | None,
+        typer.Option(help="Write a report to send (.html): classes, shares, accuracy and methods."),
+    ] = None,
+    folders: Annotated[
+        Path | None, typer.Option(help="Copy the images into this folder, with a subfolder for each class.")
+    ] = None,
+    link: Annotated[bool, typer.Option("--link", help="With --folders: make links, not copies.")] = False,
 ) -> None:
     """Give every image a class, and estimate the accuracy.
 
     It learns from a few labels, or applies a saved classifier.
     """
+    if not (out or report or folders or counts or onnx):
+        raise UsageError("classify: say what to write, such as --out classes.csv or --report result.html")
     with at_work(quiet):
         from stopgrad.jobs.classifying.classify import classify as job
 
         images = with_sets(data, sets, tile)
         result = job(
             run, out, images, labels=labels, classifier=classifier, onnx=onnx, counts=counts, device=device,
-            exact=exact, batch=batch, align=align, without=without or (),
+            exact=exact, batch=batch, align=align, without=without or (), report=report, folders=folders,
+            link=link,
         )  # fmt: skip
     show(result, as_json, lines_of(result) + remarks(result))

@@ -43,12 +43,12 @@ def thumbnail(pixels: Tensor, side: int, format: str = "PNG", stretch: bool = Fa
     return stream.getvalue()
 
 
-def small_jpegs(part: Part, rows: list[int]) -> list[bytes | None]:
+def small_jpegs(part: Part, rows: list[int], side: int = SMALL) -> list[bytes | None]:
     """Return a thumbnail of each image, or None if it has been damaged since it was embedded."""
 
     def one(row: int) -> bytes | None:
         try:
-            return thumbnail(pixels_at(part, row, SMALL), SMALL, "JPEG")
+            return thumbnail(pixels_at(part, row, side), side, "JPEG")
         except UnreadableImage:
             return None
 

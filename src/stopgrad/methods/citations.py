@@ -1,11 +1,18 @@
-"""BibTeX of the papers behind the catalogue (`stopgrad cite NAME`)."""
+"""BibTeX of the papers behind the catalogue, the pretrained networks and the classifier."""
+
+import re
+import unicodedata
+from typing import NamedTuple
+
+from stopgrad.version import VERSION
 
 BIBTEX: dict[str, str] = {
     "stopgrad": """@software{stopgrad,
-  title  = {stopgrad: pretraining without negative pairs, its collapse and its theory},
-  author = {{The stopgrad developers}},
-  year   = {2026},
-}""",
+  title   = {stopgrad: pretraining without negative pairs, its collapse and its theory},
+  author  = {{The stopgrad developers}},
+  version = {VERSION},
+  year    = {2026},
+}""".replace("VERSION", VERSION),
     "chen2021simsiam": """@inproceedings{chen2021simsiam,
   title     = {Exploring Simple {Siamese} Representation Learning},
   author    = {Chen, Xinlei and He, Kaiming},
@@ -123,4 +130,130 @@ BIBTEX: dict[str, str] = {
   pages     = {9650--9660},
   year      = {2021},
 }""",
+    "oquab2023dinov2": """@misc{oquab2023dinov2,
+  title         = {{DINOv2}: Learning Robust Visual Features without Supervision},
+  author        = {Oquab, Maxime and Darcet, Timoth{\\'e}e and Moutakanni, Th{\\'e}o and others},
+  year          = {2023},
+  eprint        = {2304.07193},
+  archivePrefix = {arXiv},
+}""",
+    "he2016resnet": """@inproceedings{he2016resnet,
+  title     = {Deep Residual Learning for Image Recognition},
+  author    = {He, Kaiming and Zhang, Xiangyu and Ren, Shaoqing and Sun, Jian},
+  booktitle = {Proceedings of the IEEE Conference on Computer Vision and Pattern Recognition},
+  pages     = {770--778},
+  year      = {2016},
+}""",
+    "wightman2021resnet": """@misc{wightman2021resnet,
+  title         = {{ResNet} Strikes Back: An Improved Training Procedure in timm},
+  author        = {Wightman, Ross and Touvron, Hugo and J{\\'e}gou, Herv{\\'e}},
+  year          = {2021},
+  eprint        = {2110.00476},
+  archivePrefix = {arXiv},
+}""",
+    "coates2011patches": """@inproceedings{coates2011patches,
+  title     = {An Analysis of Single-Layer Networks in Unsupervised Feature Learning},
+  author    = {Coates, Adam and Ng, Andrew and Lee, Honglak},
+  booktitle = {Proceedings of the 14th International Conference on Artificial Intelligence and Statistics},
+  pages     = {215--223},
+  year      = {2011},
+}""",
+    "zhou2004spreading": """@inproceedings{zhou2004spreading,
+  title     = {Learning with Local and Global Consistency},
+  author    = {Zhou, Dengyong and Bousquet, Olivier and Lal, Thomas Navin and Weston, Jason and
+               Sch{\\"o}lkopf, Bernhard},
+  booktitle = {Advances in Neural Information Processing Systems},
+  volume    = {16},
+  pages     = {321--328},
+  year      = {2004},
+}""",
+    "clopper1934limits": """@article{clopper1934limits,
+  title   = {The Use of Confidence or Fiducial Limits Illustrated in the Case of the Binomial},
+  author  = {Clopper, C. J. and Pearson, E. S.},
+  journal = {Biometrika},
+  volume  = {26},
+  pages   = {404--413},
+  year    = {1934},
+}""",
+    "waudbysmith2020sequences": """@inproceedings{waudbysmith2020sequences,
+  title     = {Confidence Sequences for Sampling Without Replacement},
+  author    = {Waudby-Smith, Ian and Ramdas, Aaditya},
+  booktitle = {Advances in Neural Information Processing Systems},
+  volume    = {33},
+  year      = {2020},
+}""",
 }
+
+
+class PublishedNetwork(NamedTuple):
+    """Pretrained weights: their usual name, timm's name for the network, and keys of `BIBTEX`."""
+
+    title: str
+    model: str
+    papers: tuple[str, ...]
+
+
+_RESNET = ("he2016resnet", "wightman2021resnet")
+NETWORKS = {
+    "hf:facebook/dinov2-small": PublishedNetwork(
+        "DINOv2-small", "vit_small_patch14_dinov2", ("oquab2023dinov2",)
+    ),
+    "hf:facebook/dinov2-base": PublishedNetwork(
+        "DINOv2-base", "vit_base_patch14_dinov2", ("oquab2023dinov2",)
+    ),
+    "hf:timm/resnet18.a1_in1k": PublishedNetwork("ResNet-18", "resnet18", _RESNET),
+    "hf:timm/resnet50.a1_in1k": PublishedNetwork("ResNet-50", "resnet50", _RESNET),
+}
+DEFAULT_NETWORKS = ("hf:facebook/dinov2-small", "hf:timm/resnet18.a1_in1k")
+_ACCENTS = {"'": "\u0301", '"': "\u0308"}
+
+
+class Citations(list[str]):
+    """The keys of `BIBTEX` that a text has cited, in their order.
+
+    >>> cited = Citations()
+    >>> cited("he2016resnet", "clopper1934limits")
+    'He et al. 2016; Clopper and Pearson 1934'
+    """
+
+    def __call__(self, *keys: str) -> str:
+        """Add papers, and return how a sentence names them."""
+        self.extend(key for key in keys if key not in self)
+        return "; ".join(map(_short, keys))
+
+    @property
+    def bibtex(self) -> str:
+        """All entries."""
+        return "\n\n".join(BIBTEX[key] for key in self)
+
+
+def reference(key: str) -> str:
+    """Return an entry as a line of a list of references.
+
+    >>> reference("wightman2021resnet")[:62]
+    'Wightman R, Touvron H, Jégou H (2021). ResNet Strikes Back: An'
+    """
+    fields = _fields(key)
+    names = (name.partition(", ") for name in fields["author"].split(" and "))
+    authors = ", ".join(
+        f"{last} {''.join(one[0] for one in first.split())}".strip() for last, _, first in names
+    )
+    where = fields.get("booktitle") or fields.get("journal")
+    where = where or (f"arXiv:{fields['eprint']}" if "eprint" in fields else f"Version {fields['version']}")
+    place = ", ".join(filter(None, [where, fields.get("volume"), fields.get("pages", "").replace("--", "-")]))
+    return f"{authors.replace(', others', ' et al.')} ({fields['year']}). {fields['title']}. {place}."
+
+
+def _short(key: str) -> str:
+    fields = _fields(key)
+    names = [name.partition(",")[0] for name in fields["author"].split(" and ")]
+    return f"{' and '.join(names) if len(names) < 3 else f'{names[0]} et al.'} {fields['year']}"
+
+
+def _fields(key: str) -> dict[str, str]:
+    """Return the fields of an entry as plain text."""
+    plain = re.sub(r"\\(['\"])(\w)", lambda found: found[2] + _ACCENTS[found[1]], BIBTEX[key])
+    found = re.findall(
+        r"^  (\w+) *= (.*?\}),$", unicodedata.normalize("NFC", plain), re.MULTILINE | re.DOTALL
+    )
+    return {name: " ".join(re.sub("[{}]", "", value).split()) for name, value in found}

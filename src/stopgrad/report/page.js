@@ -5,7 +5,8 @@ const figures = new Map(), drawn = new Set();
 
 function draw(element) {
   const { data, layout } = figures.get(element);
-  Plotly.react(element, recoloured(data), themed(recoloured(layout)), config);
+  const saved = layout.meta?.saved ? { toImageButtonOptions: layout.meta.saved } : {};
+  Plotly.react(element, recoloured(data), themed(recoloured(layout)), { ...config, ...saved });
 }
 
 function show(element) {

@@ -25,9 +25,9 @@ MOST_STEPS = 2000  # points of a line, so that a long run's page stays small and
 NOTHING = "There are no finite values for this chart."
 
 
-def frame(title: str, header: str, sections: Sequence[str], footer: str = "") -> str:
-    """Return a whole page, from texts that are already HTML."""
-    plotly = _asset("plotly-cartesian.min.js")
+def frame(title: str, header: str, sections: Sequence[str], footer: str = "", has_charts: bool = True) -> str:
+    """Return a whole page, from texts that are already HTML. Without charts, it needs no plotly."""
+    plotly = _asset("plotly-cartesian.min.js") if has_charts else ""
     script = _asset("theme.js") + _asset("page.js")
     return Template(_asset("page.html")).substitute(
         title=title,

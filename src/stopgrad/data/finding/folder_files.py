@@ -41,6 +41,8 @@ SYSTEM = frozenset(
         "network trash folder", "temporary items", "_vti_cnf",
     }
 )  # fmt: skip
+#: a file that marks class folders which lie inside the folder of their images
+NO_INPUT = ".stopgrad-no-input"
 _OF_A_RUN = ("config.yaml", "train.log")
 _TABLES = frozenset({".csv", ".tsv", ".jsonl", *workbook.SUFFIXES})
 
@@ -90,6 +92,8 @@ def list_files(root: Path, every: bool) -> tuple[FileList, list[Skipped], tuple[
             if not isinstance(error, PermissionError):
                 raise_if_machine(error, root / folder)
             skipped.append(Skipped(printable(folder) or ".", error.strerror or str(error)))
+            continue
+        if folder and any(entry.name == NO_INPUT for entry in entries):
             continue
         if sum(entry.name in _OF_A_RUN for entry in entries) == 2:  # a run
             if folder and not every:
@@ -163,12 +167,13 @@ def _visible(paths: Texts, every: bool) -> Iterator[tuple[int, str]]:
     """Yield the rows and paths that `list_files` would look at."""
     marks = Counter(folder for folder, name in map(posixpath.split, paths) if name in _OF_A_RUN)
     runs = {folder for folder, count in marks.items() if count == len(_OF_A_RUN)}
+    copies = {folder for folder, name in map(posixpath.split, paths) if name == NO_INPUT}
 
     @lru_cache
     def is_entered(folder: str) -> bool:
         above, _, name = folder.rpartition("/")
         left_out = _is_hidden(name) or (not every and (name.lower() in SYSTEM or folder in runs))
-        return not folder or (not left_out and is_entered(above))
+        return not folder or (not left_out and folder not in copies and is_entered(above))
 
     for row, path in enumerate(paths):
         folder, _, name = path.rpartition("/")

@@ -68,12 +68,13 @@ class Classification:
             **predictions.figures,
             "unfamiliar": flags[UNFAMILIAR],
             "doubtful": flags[DOUBTFUL],
-            "notes": list(
-                dict.fromkeys(
-                    [*about["notes"], *self.notes, *self._about_figures(), *self._about_finetuning()]
-                )
-            ),
+            "notes": list(dict.fromkeys([*about["notes"], *self.notes, *self.caveats])),
         }
+
+    @property
+    def caveats(self) -> list[str]:
+        """The notes on what the figures mean. They name no file."""
+        return [*self._about_figures(), *self._about_finetuning()]
 
     @cached_property
     def _run(self) -> Run:

@@ -47,7 +47,7 @@ def from_labels(inputs: Inputs, outputs: OutputFiles, classifier: str | Path | N
         outputs.spare(table)
     check_batches(source, data, known)
     metadata = ModelMetadata.of(source, known)
-    outputs.check_maps(source)
+    outputs.check_for(source)
     inference = inference_for(source)
     embedded, predictions = inference.fit(replace(known, audit=record.audit()))
     notes += inference.notes

@@ -33,7 +33,7 @@ def from_saved(
         notes.append(f"the column 'value' predicts '{metadata.question}'")
     if is_untested(saved.model):
         notes.append(untested_note(saved.model))
-    outputs.check_maps(source)
+    outputs.check_for(source)
     inference = inference_for(source, saved)
     found = compare(saved, file, inference, align)
     embedded, predictions = inference.apply(found.saved, found.shift.shifted)

@@ -1,6 +1,7 @@
 """The files that `classify` writes. They are checked before any long work."""
 
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from stopgrad._utils.extras import require
@@ -12,29 +13,46 @@ from stopgrad.jobs.classifying._classification import Classification
 from stopgrad.jobs.classifying._geo_files import check_layers, write_layers
 from stopgrad.jobs.classifying._onnx import export_onnx
 from stopgrad.jobs.classifying._own_tables import CLASSES, OwnTables
+from stopgrad.jobs.classifying._report import report_of
+from stopgrad.jobs.classifying.class_folders import ClassFolders
 from stopgrad.jobs.classifying.class_maps import draw_scenes
 from stopgrad.jobs.classifying.map_folder import LAYERS, TABLES, MapFolder
 from stopgrad.jobs.counts import count_columns
 from stopgrad.jobs.images import ImageSource
-from stopgrad.jobs.tables import check_result, write_result
+from stopgrad.jobs.tables import check_result, replace_result, write_result
+from stopgrad.report.page import write_page
+
+PAGES = (".html", ".htm")
 
 
 @dataclass(frozen=True)
 class OutputFiles:
-    """The table or map ``out``, the table of ``counts``, and the ``onnx`` file, as far as they are wanted."""
+    """The table or map ``out``, and the other outputs, as far as they are wanted."""
 
     out: Place | None
     counts: Place | None
     onnx: str | Path | None
+    report: Place | None = None
+    folders: ClassFolders | None = None
 
     @classmethod
     def checked(
-        cls, out: str | Path | None, counts: str | Path | None, onnx: str | Path | None
-    ) -> "OutputFiles":
+        cls, out: str | Path | None, counts: str | Path | None, onnx: str | Path | None,
+        report: str | Path | None = None, folders: str | Path | None = None, link: bool = False,
+    ) -> "OutputFiles":  # fmt: skip
         """Return the outputs that a user has named; `UsageError` if one cannot be written."""
+        table, counted, page = (None if one is None else place_of(one) for one in (out, counts, report))
+        if table is not None and table.suffix.lower() in PAGES:
+            if page is not None:
+                raise UsageError("--out and --report both name a report; give --out a table, such as a .csv")
+            table, page = None, table
+        if link and folders is None:
+            raise UsageError("--link says how the images are sorted into folders; add --folders FOLDER")
         outputs = cls(
-            None if out is None else place_of(out), None if counts is None else place_of(counts), onnx
+            table, counted, onnx, page, None if folders is None else ClassFolders.checked(folders, link)
         )
+        if page is not None:
+            check_result(page, PAGES, flag="--report")
         local_output(onnx, "--onnx")
         tables = outputs._tables
         for flag, place in tables.items():
@@ -60,8 +78,14 @@ class OutputFiles:
             if resolved(place_of(labels)) in (resolved(place), resolved(MapFolder(place).place)):
                 raise UsageError(f"{flag} {place}: this is your table of labels; choose another name")
 
-    def check_maps(self, source: ImageSource) -> None:
-        """Raise `UsageError` if the maps of these images cannot be written."""
+    def check_for(self, source: ImageSource) -> None:
+        """Raise `UsageError` if the maps or the class folders of these images cannot be written."""
+        if self.folders is not None:
+            self.folders.check(source)
+        if self.report is not None and resolved(self.report) == resolved(source.loaded.folder.report):
+            raise UsageError(
+                f"--report {self.report}: this is the report of the encoder; choose another name"
+            )
         if self.out is None:
             return
         if self.out.suffix.lower() in LAYERS:
@@ -77,6 +101,27 @@ class OutputFiles:
             return None, None
         written = _write_table(result, self.out)
         return str(written), _draw_maps(result, MapFolder(self.out))
+
+    def write_folders(self, result: Classification) -> str | None:
+        """Sort the images into a folder for each class, and return the folder that has these."""
+        if self.folders is None:
+            return None
+        if "class" not in result.table:
+            result.notes.append(f"{self.folders.place} was not written: measurements have no classes")
+            return None
+        result.notes += self.folders.write(
+            result.embedded.source, result.embedded.part, result.table["class"]
+        )
+        return str(self.folders.place)
+
+    def write_report(self, result: Classification) -> str | None:
+        """Write the report, and return its file."""
+        if self.report is None:
+            return None
+        with phase("Writing the report", kept=False):
+            page = report_of(result)
+        result.notes += replace_result(self.report, partial(write_page, page=page))
+        return str(self.report)
 
     def write_onnx(self, result: Classification) -> str | None:
         """Export the encoder with the model, and return the file."""

@@ -71,6 +71,8 @@ class Classified(TableResult):
     maps: str | None
     """With tiles and ``out``, the folder that has a picture of each scene's classes."""
     out: str | None
+    report: str | None
+    folders: str | None
     onnx: str | None
     onnx_model: dict[str, Any] | None
     """Its ``encoder``, "fine-tuned" or "full", its ``megabytes``, ``accuracy`` and ``cross_validated``."""

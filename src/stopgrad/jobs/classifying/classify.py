@@ -26,7 +26,8 @@ def classify(
     classifier: str | Path | None = None, onnx: str | Path | None = None, device: str = "auto",
     quiet: bool = False, tile: int | None = None, counts: str | Path | None = None,
     model: nn.Module | None = None, exact: bool = False, batch: str | int | None = None, align: bool = False,
-    without: str | Sequence[str] = (),
+    without: str | Sequence[str] = (), report: str | Path | None = None, folders: str | Path | None = None,
+    link: bool = False,
 ) -> Classified:  # fmt: skip
     """Give every image a class, from however few labels. Measurements get a regression.
 
@@ -55,6 +56,10 @@ def classify(
         align: adjust the saved classifier to shifted images, and save the result beside it. This assumes that
             all classes occur, in roughly the old shares. No labels are read.
         without: classes, such as "empty", that the shares of the samples leave out.
+        report: an .html file for a report of the result, with pictures of the classes and the methods.
+        folders: a new folder, in which each class gets a subfolder with copies of its images. A later call
+            brings it up to date.
+        link: put symbolic links there, in place of copies.
 
     Returns:
         The figures, such as ``accuracy`` and ``classes``, and the ``table`` with a row for each image.
@@ -72,7 +77,7 @@ def classify(
         if align:
             classifier = _to_align(inputs, classifier)
         local_input(classifier)
-        outputs = OutputFiles.checked(out, counts, onnx)
+        outputs = OutputFiles.checked(out, counts, onnx, report, folders, link)
         if isinstance(labels, str | Path):
             outputs.spare(labels)
 
@@ -83,13 +88,15 @@ def classify(
         embedded, predictions, known = result.embedded, result.predictions, result.known
         flag_cut_off(embedded, predictions)
         compare_batches(embedded, predictions, known, result.notes)
-        add_shares(embedded, predictions, known, without, however_many=counts is not None)
+        add_shares(embedded, predictions, known, without, however_many=bool(counts or outputs.report))
 
         if predictions.is_new:
             keep(result)
+        written = {"folders": outputs.write_folders(result)}  # first, since they may hold the other outputs
         table, maps = outputs.write_tables(result)
+        written["report"] = outputs.write_report(result)
         exported = outputs.write_onnx(result)
-    return Classified(result.entries(table, exported, maps), result.table)
+    return Classified(result.entries(table, exported, maps) | written, result.table)
 
 
 def _to_align(inputs: Inputs, classifier: str | Path | None) -> str | Path:

@@ -10,5 +10,6 @@ light and a dark page. Names of files and classes are escaped: plotly reads some
 - `evidence`: the evidence of a verdict over steps, a panel for each measure
 - `bars`: measures against their thresholds, if there is only one measurement
 - `embedding`: the map of the embedding
+- `samples`: the shares of the classes, or the measurements, in each sample
 - `style`: functions and styles that the pictures share
 """

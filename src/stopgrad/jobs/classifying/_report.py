@@ -1,0 +1,186 @@
+"""Choose the pictures for the report of a classification, and describe its methods."""
+
+import platform
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from importlib.metadata import version
+from typing import Any
+
+import numpy as np
+
+from stopgrad.classifiers.labels import AUDITED, CHOSEN, CONFIRMED, RANDOM, Ints, lots_of
+from stopgrad.classifiers.trust import is_untested, untested_note
+from stopgrad.data.finding.data_names import path_of
+from stopgrad.data.thumbnails import small_jpegs
+from stopgrad.data.usual_names import counted
+from stopgrad.jobs.classifying._classification import Classification
+from stopgrad.jobs.counts import ALL, main_way, samples_of
+from stopgrad.jobs.provenance import Provenance, last_name
+from stopgrad.methods.citations import Citations, reference
+from stopgrad.report.classified import LABELLED, Content, Picture, Sheet, render
+from stopgrad.stored.run import Run
+from stopgrad.version import VERSION
+
+PICTURES, IN_A_ROW, RANGES = 900, 8, 6
+"""Most pictures in all and in a row, and the number of sheets of a regression."""
+LARGE, SMALL, MOST_LARGE = 128, 72, 300
+"""Sides of the pictures in pixels. They are large if there are few."""
+HOW_ASKED = {
+    CHOSEN: "chosen by the program",
+    RANDOM: "drawn at random",
+    AUDITED: "drawn at random for the audit",
+    CONFIRMED: "confirmed in bulk",
+}
+
+
+def report_of(result: Classification) -> str:
+    """Return the report as HTML."""
+    entries, model = result.entries(None, None, None), result.predictions.model
+    settings, cited = result.embedded.source.settings, Citations(["stopgrad"])
+    way, samples = _samples(result)
+    values = defaultdict[str, list[float]](list)
+    for sample, value in zip(samples, result.table.get("value", ()), strict=False):
+        if value is not None:
+            values[sample or "(none)"].append(value)
+    caveats = result.caveats + (
+        [untested_note(model)] if is_untested(model) and not entries["fitted"] else []
+    )
+    methods = " ".join(_methods(result, entries, way, cited))
+    name = last_name(path_of(settings) or settings.name)
+    content = Content(
+        "Images" if settings.opened else name, entries, _sheets(result), way, dict(sorted(values.items())),
+        caveats, methods, sorted(map(reference, cited)), cited.bibtex,
+    )  # fmt: skip
+    return render(content)
+
+
+def _samples(result: Classification) -> tuple[str, list[str]]:
+    """Return the way to divide the images that is shown, and the sample of each."""
+    table = result.table
+    ways = samples_of(result.embedded, table.get("group"), table.get("batch"))
+    if "file" in table and len(set(ways.get("group", ()))) >= len(set(table["file"])):
+        ways.pop("group")  # scenes, or blocks of their tiles
+    ways = {way: parts for way, parts in ways.items() if parts != table.get("class")}
+    return (way := main_way(ways)), ways.get(way, [])
+
+
+def _sheets(result: Classification) -> list[Sheet]:
+    table = result.table
+    # not the images' own lots, whose lowest are the random sample and so mostly labelled
+    shuffled = np.argsort(lots_of([f"picture {name}" for name in table["id"]]), kind="stable")
+    is_labelled = np.array([label is not None for label in table["label"]])
+    sets = _by_class(table["class"], shuffled) if "class" in table else _by_value(table["value"], shuffled)
+    width = int(np.clip(PICTURES // (3 * max(len(sets), 1)), 1, IN_A_ROW))
+    chosen = []
+    for _, rows in sets:
+        predicted = rows[~is_labelled[rows]]
+        own = {LABELLED: rows[is_labelled[rows]][:width], "predicted, at random": predicted[:width]}
+        if "class" in table:
+            least_sure = sorted(predicted[width:].tolist(), key=table["confidence"].__getitem__)
+            own["predicted, least sure"] = np.array(least_sure[:width], np.int64)
+        chosen.append(own)
+    wanted = sorted({row for own in chosen for rows in own.values() for row in rows.tolist()})
+    side = LARGE if len(wanted) <= MOST_LARGE else SMALL
+    jpegs = dict(zip(wanted, small_jpegs(result.embedded.part, wanted, side), strict=True))
+
+    def pictures(rows: Ints) -> list[Picture]:
+        shown = [(row, jpeg) for row in rows.tolist() if (jpeg := jpegs[row])]
+        return [Picture(jpeg, table["id"][row], _caption(table, row)) for row, jpeg in shown]
+
+    return [
+        Sheet(title, counted(len(rows)), {heading: pictures(some) for heading, some in own.items()})
+        for (title, rows), own in zip(sets, chosen, strict=True)
+    ]
+
+
+def _by_class(column: Sequence[str], order: Ints) -> list[tuple[str, Ints]]:
+    """Return the largest classes, each with its rows in some order."""
+    rows = defaultdict[str, list[int]](list)
+    for row in order.tolist():
+        rows[column[row]].append(row)
+    largest = sorted(rows, key=lambda name: (-len(rows[name]), name))[: PICTURES // 3]
+    return [(name, np.array(rows[name])) for name in largest]
+
+
+def _by_value(column: Sequence[float | None], order: Ints) -> list[tuple[str, Ints]]:
+    """The same for ranges of the predicted value that have equally many images."""
+    values = np.array(column, float)
+    rising = np.argsort(values, kind="stable")[: np.isfinite(values).sum()]
+    return [
+        (f"predicted: {values[rows[0]]:.4g} to {values[rows[-1]]:.4g}", order[np.isin(order, rows)])
+        for rows in np.array_split(rising, RANGES)
+        if len(rows)
+    ]
+
+
+def _caption(table: Mapping[str, list[Any]], row: int) -> str:
+    if "class" in table:
+        return ""
+    return f"{table['value' if table['label'][row] is None else 'label'][row]:.4g}"
+
+
+def _methods(result: Classification, entries: Mapping[str, Any], way: str, cited: Citations) -> Iterator[str]:
+    """Yield the sentences of the paragraph on methods."""
+    source, model = result.embedded.source, result.predictions.model
+    libraries = f"Python {platform.python_version()}, PyTorch {version('torch')}, timm {version('timm')}"
+    tile, verb = source.settings.tile, "classified" if model.classes else "given a predicted value"
+    what = f"{counted(entries['images'], 'tile')} of {tile} pixels" if tile else counted(entries["images"])
+    yield f"In all, {what} were {verb} with stopgrad {VERSION} ({libraries})."
+    yield Provenance(cited).describe(source.loaded.folder.path)
+    if (made_by := Run(source.loaded.folder.path).summary.get("stopgrad", VERSION)) != VERSION:
+        yield f"This encoder was made with stopgrad {made_by}."
+    if by := entries["decided_by"]:
+        yield f"For {counted(by['cheap'])}, early layers of one network were enough to decide the class."
+    graph = "a graph of nearest neighbours"
+    spreading = f" with label spreading over {graph} ({cited('zhou2004spreading')})" if model.locality else ""
+    yield f"Kernel ridge regression{spreading} was fitted to {_labels(result)}."
+    if entries["aligned"]:
+        yield "It was aligned to these images, assuming that all classes occur in roughly the old shares."
+    yield from _about_figures(entries, way, cited)
+
+
+def _labels(result: Classification) -> str:
+    if result.known is None:
+        count = "labels" if result.metadata.labels is None else counted(result.metadata.labels, "label")
+        return f"{count} beforehand, and was applied without any label of these images"
+    labels = result.known.labels
+    asked = Counter(labels.asked[labels.known].tolist())
+    kinds = ", ".join(f"{asked[kind]:,} {says}" for kind, says in HOW_ASKED.items() if asked[kind])
+    earlier = "" if labels.earlier is None else f", and to {len(labels.earlier.names):,} of another folder"
+    return f"the labels of {counted(asked.total())}{f' ({kinds})' if kinds else ''}{earlier}"
+
+
+def _about_figures(entries: Mapping[str, Any], way: str, cited: Citations) -> Iterator[str]:
+    if accuracy := entries["accuracy"]:
+        yield (
+            f"The accuracy on new images like these was {accuracy['text']} (95 % interval after "
+            f"{cited('clopper1934limits')}, widened for dependence), from {accuracy['images']:,} random "
+            "images, each predicted without its own label."
+        )
+    elif crossed := entries["cross_validated"]:
+        yield f"Cross-validated, {crossed['text']} of {crossed['images']:,} labels were right."
+    elif error := entries["error"]:
+        yield f"The cross-validated mean absolute error was {error['mean_absolute']:.3g}."
+    if (audit := entries["this_table"]) and audit["audited"]:
+        yield (
+            f"An audit of {audit['audited']:,} random images showed the final table to be {audit['text']}. "
+            f"This bound is a confidence sequence ({cited('waudbysmith2020sequences')}), so it holds "
+            "wherever the audit stops."
+        )
+    if entries["classes"] and way != ALL:
+        without = (
+            f" Images of {', '.join(entries['without'])} were not counted." if entries["without"] else ""
+        )
+        if not entries["fitted"]:
+            yield (
+                f"The share of each class in each {way} was estimated from the classifier's probabilities "
+                f"alone. Its 95 % interval assumes that they are off by a usual amount.{without}"
+            )
+            return
+        yield (
+            f"For the share of each class in each {way}, labelled images were counted as they are, and the "
+            "others by the classifier's probabilities. These were corrected by a logistic model with a "
+            f"random slope and intercept for each {way} and class, fitted to held-out labels, so that the "
+            f"95 % intervals include the classifier's errors.{without}"
+        )
+    yield "The labels were taken as true."

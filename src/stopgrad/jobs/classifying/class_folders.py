@@ -1,0 +1,332 @@
+"""Sort images into a folder for each class, as copies or as links.
+
+A hidden list in the target names each file with its content, and gets that line before the file appears. Only
+a file that still fits its line is ever removed, and only if its image exists elsewhere.
+"""
+
+import hashlib
+import io
+import itertools
+import json
+import os
+import posixpath
+import re
+import shutil
+import unicodedata
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import IO, NamedTuple
+
+import numpy as np
+from PIL import Image
+
+from stopgrad._utils.files import json_lines, new_name, replace_file, write_text
+from stopgrad._utils.locks import file_lock
+from stopgrad._utils.paths import DEVICE, FORBIDDEN, local_output
+from stopgrad._utils.progress import phase
+from stopgrad.data.decoding.decode import SUFFIXES, suffix_of
+from stopgrad.data.decoding.formats.raster import Raster, library
+from stopgrad.data.files.storage import check_writable, file_digest, in_bucket, open_file, relative, resolved
+from stopgrad.data.finding.data_names import folder_of
+from stopgrad.data.finding.folder_files import NO_INPUT, SYSTEM
+from stopgrad.data.parts import Part
+from stopgrad.data.usual_names import some
+from stopgrad.errors import UsageError
+from stopgrad.jobs.images import ImageSource
+from stopgrad.stored.formats import CLASS_FOLDERS, KEY
+
+LIST, LOCK, UNFINISHED = ".stopgrad-files.jsonl", ".stopgrad-lock", ".stopgrad-unfinished"
+LONGEST_CLASS, LONGEST_FILE = 60, 140
+"""Bytes of a name, so that a path stays below the 260 characters of Windows."""
+_NOT_OF_A_USER = (".ds_store", "thumbs.db", "desktop.ini")
+
+
+class _Listed(NamedTuple):
+    """A line of the list. For a link, ``image`` is its target; for a copy both are hashes."""
+
+    file: str
+    image: str
+    content: str | None
+
+
+class _Original(NamedTuple):
+    """One file of image ``row``, with its ``path`` if it is a file of its own."""
+
+    row: int
+    name: str
+    path: str | None
+
+
+@dataclass(frozen=True)
+class ClassFolders:
+    """The folder at ``place``, whose images are symbolic links with ``link``, and else copies."""
+
+    place: Path
+    link: bool
+
+    @classmethod
+    def checked(cls, place: str | Path, link: bool) -> "ClassFolders":
+        """Return the folder that a user has named; `UsageError` if it is not free, or cannot be written."""
+        local_output(place, "--folders")
+        folders = cls(Path(os.path.expanduser(place)), link)
+        if not folders.is_free():
+            raise UsageError(
+                f"--folders {place}: this has other content already; choose a new or empty folder"
+            )
+        check_writable(folders.place / LIST)
+        folders._read_list()
+        if link:
+            probe = new_name(next(filter(Path.is_dir, (folders.place / LIST).absolute().parents)), ".link-")
+            try:
+                probe.symlink_to(LIST)
+            except OSError as error:
+                raise UsageError(
+                    f"--link: no links can be made in {place} ({error.strerror}); leave it out to get copies"
+                ) from error
+            probe.unlink()
+        return folders
+
+    def is_free(self) -> bool:
+        """Whether the place is new, empty, or has been sorted into before."""
+        if not self.place.is_dir():
+            return not os.path.lexists(self.place)
+        return (self.place / LIST).is_file() or all(
+            entry.name.lower() in (*_NOT_OF_A_USER, LOCK) for entry in self.place.iterdir()
+        )
+
+    def check(self, source: ImageSource) -> None:
+        """Raise `UsageError` if these images cannot be sorted into it."""
+        part, real = source.images.part, resolved(self.place)
+        if any(relative(folder, real) is not None for folder in _folders_read(source)):
+            raise UsageError(f"--folders {self.place}: the images are read from there; choose another folder")
+        if self.link and (not (files := part.files(0)) or in_bucket(files[0])):
+            raise UsageError(
+                "--link needs images that are files on this machine, not tiles or parts of an archive or a "
+                "bucket; leave it out to get copies"
+            )
+
+    def write(self, source: ImageSource, part: Part, classes: Sequence[str]) -> list[str]:
+        """Make the folders hold the images of ``part`` by their ``classes``, and return notes."""
+        self.place.mkdir(parents=True, exist_ok=True)
+        with file_lock(self.place / LOCK):
+            (self.place / LIST).touch()
+            if any(relative(resolved(self.place), folder) is not None for folder in _folders_read(source)):
+                (self.place / NO_INPUT).touch()
+            try:
+                return self._write(part, classes)
+            finally:
+                (self.place / UNFINISHED).unlink(missing_ok=True)
+
+    def _write(self, part: Part, classes: Sequence[str]) -> list[str]:
+        originals, listed = list(_originals(part)), self._read_list()
+        with phase("Comparing the class folders", kept=False):
+            ours = {one.file: one for one in listed if self._is_unchanged(one)}
+            kinds = {one.content is None for one in ours.values()}
+            images = {link: [self._image(part, one, link) for one in originals] for link in kinds}
+        present = {image for some_kind in images.values() for image in some_kind}
+        replaceable = {
+            file for file, one in ours.items() if one.image in present or not (self.place / file).exists()
+        }
+        staying = sorted(set(self._files()) - replaceable)
+
+        names = folder_names(classes, self._no_folders())
+        taken = set(map(_folded, staying))
+        wanted = [_free(f"{names[classes[one.row]]}/{one.name}", taken) for one in originals]
+        right = set(zip(wanted, images.get(self.link, ()), strict=False))
+        for file in replaceable:
+            if (file, ours[file].image) not in right:
+                (self.place / file).unlink()
+                del ours[file]
+        for folder in {posixpath.dirname(one.file) for one in listed}:
+            with suppress(OSError):  # it is not empty
+                (self.place / folder).rmdir()
+
+        lines = [{KEY: CLASS_FOLDERS.version}, *ours.values()]
+        write_text(self.place / LIST, "".join(f"{json.dumps(line)}\n" for line in lines))
+        missing = [(one, file) for one, file in zip(originals, wanted, strict=True) if file not in ours]
+        with (
+            (self.place / LIST).open("a", encoding="utf-8", buffering=1) as log,
+            phase("Sorting the images", len(missing), kept=False) as going,
+            part.read_ahead(one.row for one, _ in missing),
+        ):
+            for one, file in missing:
+                self._add(part, one, file, log)
+                going.advance(1)
+        return self._notes(names, [file for file in staying if file in ours], set(staying) - ours.keys())
+
+    def _add(self, part: Part, original: _Original, file: str, log: IO[str]) -> None:
+        """Write a file under another name, list it, and only then put it in its place."""
+        (new := self.place / UNFINISHED).unlink(missing_ok=True)  # it may be a link to an original
+        if self.link:
+            new.symlink_to(image := self._image(part, original, link=True))
+            line = _Listed(file, image, None)
+        else:
+            source = _opened(part, original)
+            with new.open("xb") as stream:
+                if isinstance(source, Raster):
+                    _encode(values := _values(source), source, stream)
+                else:
+                    with source:
+                        shutil.copyfileobj(source, stream)
+            content = file_digest(new).hex()
+            line = _Listed(file, _hash(values) if isinstance(source, Raster) else content, content)
+        log.write(f"{json.dumps(line)}\n")
+        (self.place / file).parent.mkdir(exist_ok=True)
+        replace_file(new, self.place / file)
+
+    def _image(self, part: Part, original: _Original, link: bool) -> str:
+        """Return what `_Listed` has for an image."""
+        if link:
+            if original.path is None or in_bucket(original.path):
+                return ""
+            with suppress(ValueError):  # on Windows, they may be on different drives
+                return os.path.relpath(os.path.realpath(original.path), str(resolved(self.place) / "class"))
+            return os.path.realpath(original.path)
+        if isinstance(source := _opened(part, original), Raster):
+            return _hash(_values(source))
+        with source:
+            return hashlib.file_digest(source, "sha256").hexdigest()  # type: ignore[arg-type]
+
+    def _read_list(self) -> list[_Listed]:
+        file = self.place / LIST
+        lines = json_lines(file.read_text("utf-8", "replace"))[0] if file.is_file() else []
+        if lines and isinstance(lines[0], dict):
+            CLASS_FOLDERS.check(lines[0].get(KEY), file)
+        listed = [_Listed(*line) for line in lines if isinstance(line, list) and len(line) == 3]
+        return [one for one in listed if re.fullmatch(r"[^./\\:][^/\\:]*/[^./\\][^/\\]*", str(one.file))]
+
+    def _is_unchanged(self, listed: _Listed) -> bool:
+        file = self.place / listed.file
+        if file.parent.is_symlink():
+            return False
+        if file.is_symlink():
+            return listed.content is None and os.readlink(file).removeprefix("\\\\?\\") == listed.image
+        return file.is_file() and file_digest(file).hex() == listed.content
+
+    def _no_folders(self) -> list[str]:
+        return [one.name for one in self.place.iterdir() if one.is_symlink() or not one.is_dir()]
+
+    def _files(self) -> Iterator[str]:
+        """Yield all that is in the folders of classes."""
+        for folder in self.place.iterdir():
+            if folder.is_dir() and not folder.is_symlink():
+                names = [name for name in os.listdir(folder) if name.lower() not in _NOT_OF_A_USER]
+                yield from (f"{folder.name}/{name}" for name in names)
+
+    def _notes(self, names: dict[str, str], earlier: list[str], foreign: set[str]) -> list[str]:
+        renamed = [f"'{folder}' for '{name}'" for name, folder in names.items() if folder != name]
+        notes = {
+            "some classes cannot be the name of a folder, and got another": renamed,
+            "it still has images that are no longer among these, since they may be the last copies": earlier,
+            "files that something else wrote or changed were left as they are": sorted(foreign),
+        }
+        return [f"{self.place}: {says}: {some(found)}" for says, found in notes.items() if found]
+
+
+def folder_names(classes: Iterable[str], taken: Iterable[str] = ()) -> dict[str, str]:
+    """Return a name for each class that every file system allows, and tells from the others.
+
+    >>> folder_names(["cat", "Cat", "a/b", "..", "NUL"])
+    {'Cat': 'Cat', 'NUL': '_NUL', 'cat': 'cat-2', '..': '__', 'a/b': 'a_b'}
+    """
+    safe = {name: _safe(name, LONGEST_CLASS) for name in set(classes)}
+    used = set(map(_folded, taken))
+    in_order = sorted(safe, key=lambda name: (name not in safe[name], name))
+    return {name: _free(safe[name], used, has_suffix=False) for name in in_order}
+
+
+def _safe(name: str, longest: int, suffix: str = "") -> str:
+    """Replace what some file system forbids, or hides. A long name keeps both ends, and gets a hash."""
+    safe = "".join(letter if letter.isprintable() else "_" for letter in re.sub(r"[/\\]", "_", name))
+    safe = re.sub(r"^[. ]|[. ]$", "_", FORBIDDEN.sub("_", safe)) or "_"
+    if DEVICE.match(safe) or safe.lower() in (*SYSTEM, "__macosx"):
+        safe = f"_{safe}"
+    if len(content := safe.encode()) > longest:
+        half = longest // 2 - 5
+        ends = (end.decode(errors="ignore") for end in (content[:half], content[-half:]))
+        safe = f"-{hashlib.sha256(content).hexdigest()[:8]}-".join(ends)
+    return safe + suffix
+
+
+def _folded(name: str) -> str:
+    """Return what is equal for names that macOS or Windows take for the same."""
+    return unicodedata.normalize("NFC", name.upper().casefold())
+
+
+def _free(name: str, taken: set[str], has_suffix: bool = True) -> str:
+    """Return a name, numbered if it is ``taken``, and add it to those."""
+    end = len(name) - len(suffix_of(name)) * has_suffix
+    numbered = (f"{name[:end]}-{number}{name[end:]}" for number in itertools.count(2))
+    free = next(one for one in itertools.chain([name], numbered) if _folded(one) not in taken)
+    taken.add(_folded(free))
+    return free
+
+
+def _folders_read(source: ImageSource) -> set[Path]:
+    """Return the local folder of the images, and those below it, which may be links to other places."""
+    part, root = source.images.part, folder_of(source.settings)
+    folders = {os.path.dirname(part.store.path(part.row(row)) or "") for row in range(len(part))} - {""}
+    found = {Path(folder).absolute() for folder in folders if not in_bucket(folder)}
+    if isinstance(root, Path):
+        found |= {root, *(up for folder in found for up in folder.parents if up.is_relative_to(root))}
+    return {folder.resolve() for folder in found}
+
+
+def _originals(part: Part) -> Iterator[_Original]:
+    """Yield the files to write. A name begins with the subfolders of its image."""
+    for row in range(len(part)):
+        name, files = part.name(row), part.files(row)
+        for path in files:
+            file = posixpath.basename(path) if in_bucket(path) else os.path.basename(path)
+            yield _Original(row, _safe(posixpath.join(posixpath.dirname(name), file), LONGEST_FILE), path)
+        if not files:
+            yield _Original(row, _safe(name, LONGEST_FILE, _added_suffix(part, row)), None)
+
+
+def _added_suffix(part: Part, row: int) -> str:
+    if suffix_of(part.name(row)) in SUFFIXES:  # a file in an archive
+        return ""
+    if isinstance(source := _opened(part, _Original(row, "", None)), Raster):
+        return ".png" if _fits_png(source) else ".tif"
+    with source, suppress(OSError):
+        return f".{str(Image.open(source).format).lower()}"
+    return ""
+
+
+def _opened(part: Part, original: _Original) -> IO[bytes] | Raster:
+    source = original.path or part.store.open(part.row(original.row))
+    if isinstance(source, str):
+        return open_file(source)
+    if isinstance(source, Raster):
+        return source
+    source.seek(0)
+    return io.BytesIO(source.read())
+
+
+def _fits_png(raster: Raster) -> bool:
+    form = raster.form
+    return form.dtype == "uint8" and form.frames == 1 and form.bands in (1, 3)
+
+
+def _values(raster: Raster) -> np.ndarray:
+    """Return all values of a tile or an array, (frames, C, H, W), whichever of them the encoder has read."""
+    values = np.stack([raster.frame(number) for number in range(raster.form.frames)])
+    return values * np.uint8(255) if values.dtype == bool else values
+
+
+def _hash(values: np.ndarray) -> str:
+    return hashlib.sha256(repr(values.shape).encode() + values.tobytes()).hexdigest()
+
+
+def _encode(values: np.ndarray, raster: Raster, stream: IO[bytes]) -> None:
+    """Write values without loss."""
+    if _fits_png(raster):
+        pixels = values[0].transpose(1, 2, 0)
+        picture = Image.fromarray(pixels[..., 0] if pixels.shape[2] == 1 else pixels)
+        picture.save(stream, "PNG", compress_level=1)
+    else:
+        library("tifffile").imwrite(
+            stream, values, ome=True, photometric="minisblack", metadata={"axes": "ZCYX"}, compression="zlib"
+        )

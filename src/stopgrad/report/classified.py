@@ -1,0 +1,241 @@
+"""The report of `stopgrad classify`: one HTML file, from the entries of its result and some pictures."""
+
+import base64
+from collections.abc import Mapping, Sequence
+from html import escape
+from typing import NamedTuple
+
+from stopgrad._utils.files import JsonObject
+from stopgrad.data.usual_names import counted
+from stopgrad.report.batches import batch_table
+from stopgrad.report.figures.samples import share_panels, value_boxes
+from stopgrad.report.page import frame, panel, section
+from stopgrad.report.sections import note, table, text
+
+PANELS, MOST_POINTS, MOST_CELLS = 12, 40_000, 4000
+"""Classes in one figure, most shares in all figures, and most in the table."""
+LABELLED = "labelled"
+AS_TRUE = "All figures take the labels as true."
+RANGES = "Ranges are 95 % intervals."
+SAVE = "The camera button above the figure saves it as SVG."
+
+
+class Picture(NamedTuple):
+    """A small image, its ``name``, and any words below it."""
+
+    jpeg: bytes
+    name: str
+    caption: str = ""
+
+
+class Sheet(NamedTuple):
+    """The pictures of a class, or of a range of values. Each row has a heading."""
+
+    title: str
+    size: str
+    rows: Mapping[str, Sequence[Picture]]
+
+
+class Content(NamedTuple):
+    """What the report shows. ``way`` names the samples, and a regression has ``values`` for each."""
+
+    name: str
+    result: JsonObject
+    sheets: Sequence[Sheet]
+    way: str
+    values: Mapping[str, Sequence[float]]
+    caveats: Sequence[str]
+    methods: str
+    references: Sequence[str]
+    bibtex: str
+
+
+def render(content: Content) -> str:
+    """Return the whole page."""
+    samples = _shares(content) if content.result["classes"] else _values(content)
+    sections = [
+        section("classes", "Classes" if content.result["classes"] else "Images by value", _classes(content)),
+        *([section("samples", f"Each {content.way}", samples)] if samples else []),
+        section("accuracy", "Accuracy", _accuracy(content)),
+        section("methods", "Methods", _methods(content)),
+    ]
+    has_charts = 'class="plot"' in samples
+    return frame(escape(_title(content)), _header(content), sections, has_charts=has_charts)
+
+
+def _title(content: Content) -> str:
+    result = content.result
+    if classes := result["classes"]:
+        return f"{content.name}: {counted(result['images'])} in {len(classes):,} classes"
+    return f"{content.name}: {result['question'] or 'a value'} for {counted(result['images'])}"
+
+
+def _header(content: Content) -> str:
+    result = content.result
+    facts = "".join(f"<dt>{name}</dt><dd>{escape(says)}</dd>" for name, says in _statements(result).items())
+    warning = " ".join(result["shift"]["says"]) if result["shifted"] else ""
+    return (
+        f"<h1>{escape(_title(content))}</h1>"
+        + (f'<p><span class="badge bad">shift</span> {escape(warning)}</p>' if warning else "")
+        + f'<dl class="statements">{facts}</dl>{note(AS_TRUE)}'
+    )
+
+
+def _statements(result: JsonObject) -> dict[str, str]:
+    """Say how accurate each thing is."""
+    images, labels, audit = result["images"], result["labels"], result["this_table"]
+    own = f"{labels:,} images are labelled, and {images - labels:,} predicted."
+    if audit and (audit["audited"] or audit["stage"] == "done"):
+        own = f"{audit['text'][0].upper()}{audit['text'][1:]}. {own}"
+    elif labels < images and result["classes"]:
+        own += " Its accuracy has not been audited."
+    said = {"This table": own}
+    if accuracy := result["accuracy"]:
+        right = f"{accuracy['text']} right (95 % interval), from {accuracy['images']:,} random images."
+        said["New images like these"] = right
+    elif crossed := result["cross_validated"]:
+        said["New images like the labelled ones"] = (
+            f"{crossed['text']} right (95 % interval), in a cross-validation of {crossed['images']:,} labels."
+        )
+    elif error := result["error"]:
+        said["New images like the labelled ones"] = (
+            f"Off by {error['mean_absolute']:.3g} on average (R² {error['r2']:.2f}), in a cross-validation."
+        )
+    else:
+        said["New images"] = "The accuracy was not measured."
+    if apart := result["new_groups"]:
+        said["Images of a new group"] = f"{apart['text']} right, with each random image's group held out."
+    if (apart := result.get("new_samples")) and not (apart["by"] == "group" and result["new_groups"]):
+        said[f"Images of a new {apart['by']}"] = (
+            f"{apart['text']} right, without any label of their own {apart['by']}."
+        )
+    return said
+
+
+def _classes(content: Content) -> str:
+    sheets = "".join(
+        f'<div class="contact"><h3>{escape(sheet.title)} <small>{escape(sheet.size)}</small></h3>'
+        + "".join(_row(heading, pictures) for heading, pictures in sheet.rows.items() if pictures)
+        + "</div>"
+        for sheet in content.sheets
+    )
+    says = "Labelled images have a green frame. All others are predictions, and may be wrong."
+    if sum(one["images"] > 0 for one in content.result["classes"] or ()) > len(content.sheets):
+        says += f" Only the {len(content.sheets):,} largest classes have pictures."
+    return f'{note(says)}<div class="contacts">{sheets}</div>'
+
+
+def _row(heading: str, pictures: Sequence[Picture]) -> str:
+    cells = "".join(
+        f'<div><img src="data:image/jpeg;base64,{base64.b64encode(one.jpeg).decode()}" '
+        f'alt="{escape(one.name)}" title="{escape(one.name)}">{escape(one.caption)}</div>'
+        for one in pictures
+    )
+    kind = "pictures labelled" if heading == LABELLED else "pictures"
+    return f'<span>{escape(heading)}</span><div class="{kind}">{cells}</div>'
+
+
+def _shares(content: Content) -> str:
+    result = content.result
+    samples = {name or "(none)": one for name, one in result.get("shares", {}).get(content.way, {}).items()}
+    counted_in = {name for one in samples.values() for name in one["classes"]}
+    classes = [one["name"] for one in _by_size(result) if one["name"] in counted_in]
+    if content.way == "all" or not classes:
+        return ""
+    without = f", without {', '.join(left_out)}" if (left_out := result.get("without")) else ""
+    reading = (
+        f"The share of each class among the images of a {content.way}{without}. The bars are 95 % intervals, "
+        f"which include the classifier's errors. Each panel has its own scale. {SAVE}"
+    )
+    drawn = classes[: MOST_POINTS // len(samples)]
+    parts = [drawn[start : start + PANELS] for start in range(0, len(drawn), PANELS)]
+    figures = [panel("", share_panels(samples, part), reading, width=720) for part in parts]
+    page = "".join(figures[:1])
+    if figures[1:]:
+        page += f"<details><summary>Smaller classes</summary>{''.join(figures[1:])}</details>"
+    if len(samples) * len(classes) > MOST_CELLS:
+        shown = f"The figures show {len(drawn):,} of {len(classes):,} classes. " * (drawn != classes)
+        return page + note(f"{shown}stopgrad classify --counts writes all the numbers to a table.")
+    head = [content.way, "images", "labelled", *map(escape, classes)]
+    rows = [
+        [escape(name), f"{one['images']:,}", f"{one['labels']:,}", *(_share(one, kind) for kind in classes)]
+        for name, one in samples.items()
+    ]
+    listed = table(head, rows, range(1, len(head)))
+    return f"{page}<details><summary>The numbers, in percent</summary>{listed}</details>"
+
+
+def _by_size(result: JsonObject) -> list[JsonObject]:
+    return sorted(result["classes"], key=lambda one: (-one["images"], one["name"]))
+
+
+def _share(sample: JsonObject, name: str) -> str:
+    if (one := sample["classes"].get(name)) is None:
+        return "–"
+    return f"{100 * one['share']:.1f} ({100 * one['low']:.1f} to {100 * one['high']:.1f})"
+
+
+def _values(content: Content) -> str:
+    if not 1 < len(content.values) <= MOST_CELLS:
+        return ""
+    reading = (
+        f"The predicted values in each {content.way}: their median, quartiles, and 5th and 95th percentile. "
+        f"This is their spread, not an interval of the error. {SAVE}"
+    )
+    return panel("", value_boxes(content.values, content.result["question"] or "value"), reading, width=720)
+
+
+def _accuracy(content: Content) -> str:
+    result = content.result
+    page = f"<p>{escape(result['verdict'])} {AS_TRUE}</p>"
+    if result["classes"]:
+        page += _class_table(result)
+    if confusions := result["confusions"]:
+        rows = [[escape(one["label"]), escape(one["predicted"]), f"{one['images']:,}"] for one in confusions]
+        scored = "random images" if result["scored_on"] == "random" else "labelled images"
+        page += "<h3>Most frequent confusions</h3>" + note(
+            f"Among the {scored}, each predicted without its own label. In the table, they have their labels."
+        )
+        page += table(["label", "predicted as", "images"], rows, (2,))
+    if batches := result.get("batches"):
+        head, *rows = batch_table(batches)
+        page += f"<h3>Batches</h3><p>{escape(' '.join([*batches['says'], batches['warning'] or '']))}</p>"
+        listed = table(head, [list(map(text, row)) for row in rows[:MOST_CELLS]], range(1, len(head)))
+        page += f"<details><summary>Each batch</summary>{listed}</details>"
+    flags = {
+        "Images that are unlike all labelled ones": result["unfamiliar"],
+        "Labels that the other labels contradict": result["doubtful"],
+        "Images of which the encoder has cut off content": result["cut_off"],
+        "Images that could not be read, and are not counted": sum(
+            not one["count"] for one in result["skipped"]
+        ),
+    }
+    notes = [f"{name}: {count:,}" for name, count in flags.items() if count] + list(content.caveats)
+    return page + f"<ul>{''.join(f'<li>{escape(one[0].upper() + one[1:])}.</li>' for one in notes)}</ul>"
+
+
+def _class_table(result: JsonObject) -> str:
+    classes, whole = _by_size(result), result.get("shares", {}).get("all", {}).get("")
+    columns = {
+        "class": [escape(one["name"]) for one in classes],
+        "images": [f"{one['images']:,}" for one in classes],
+        "labelled": [f"{one['labels']:,}" for one in classes],
+    }
+    if whole and whole["classes"]:
+        columns["share, %"] = [_share(whole, one["name"]) for one in classes]
+    says = RANGES * (len(columns) > 3)
+    if any(one["recall"] for one in classes):
+        columns["recall"] = [one["recall"]["text"] if one["recall"] else "?" for one in classes]
+        like = "these" if result["scored_on"] == "random" else "the labelled ones"
+        says = f"{RANGES} Recall is how much of a class is found in new images like {like}."
+    return table(list(columns), list(zip(*columns.values(), strict=True)), range(1, len(columns))) + note(
+        says
+    )
+
+
+def _methods(content: Content) -> str:
+    references = "".join(f"<li>{escape(one)}</li>" for one in content.references)
+    return (
+        f'<p class="methods">{escape(content.methods)}</p><h3>References</h3><ul>{references}</ul>'
+        f"<details><summary>BibTeX</summary><pre tabindex='0'>{escape(content.bibtex)}</pre></details>"
+    )

@@ -1,0 +1,99 @@
+"""The shares of the classes, or the measurements, in each sample."""
+
+import math
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import numpy as np
+
+from stopgrad.report.figures.style import Figure, Z, empty_figure, escaped
+
+NAMED, LETTERS = 60, 24
+"""Most samples whose names all fit an axis, and most letters of such a name."""
+
+
+def share_panels(samples: Mapping[str, Any], classes: Sequence[str]) -> Figure:
+    """Draw a panel for each class, with a point and an interval for each sample.
+
+    A sample maps its ``classes`` to their ``share``, ``low`` and ``high``.
+    """
+    columns = min(len(classes), 4 if len(samples) <= 12 else 2 if len(samples) <= 30 else 1)
+    rows, below = math.ceil(len(classes) / columns), _room_for(samples)
+    plot, above = 150, 30
+    height = rows * (above + plot + below)
+    axes: dict[str, Any] = {}
+    traces, titles = [], []
+    for at, name in enumerate(classes):
+        row, column = divmod(at, columns)
+        number, top = at + 1 if at else "", 1 - (row * (above + plot + below) + above) / height
+        left, right = (column + 0.13 * (column > 0)) / columns, (column + 1) / columns
+        share, low, high = (
+            np.array([100 * one["classes"].get(name, {}).get(key, np.nan) for one in samples.values()]).round(
+                2
+            )
+            for key in ("share", "low", "high")
+        )
+        bars = {"array": _listed(high - share), "arrayminus": _listed(share - low), "width": 0, "color": Z}
+        traces.append({
+            "type": "scatter", "mode": "markers", "y": _listed(share), "xaxis": f"x{number}",
+            "yaxis": f"y{number}", "marker": {"color": Z, "size": 7 if len(samples) <= NAMED else 4},
+            "error_y": bars | {"thickness": 2 if len(samples) <= NAMED else 1}, "cliponaxis": False,
+            "text": list(map(escaped, samples)), "hovertemplate": "%{text}: %{y:.1f} %<extra></extra>",
+        })  # fmt: skip
+        axes[f"xaxis{number}"] = _sample_axis(list(samples)) | {
+            "domain": [left, right],
+            "anchor": f"y{number}",
+        }
+        axes[f"yaxis{number}"] = {
+            "domain": [max(top - plot / height, 0), top], "anchor": f"x{number}", "rangemode": "tozero",
+            "zeroline": False, "showline": True, "title": {"text": "" if column else "share, %"},
+        }  # fmt: skip
+        titles.append({
+            "text": f"<b>{escaped(_cut(name, 100 // columns))}</b>", "x": left, "y": top, "xref": "paper",
+            "yref": "paper", "xanchor": "left", "yanchor": "bottom", "showarrow": False, "font": {"size": 14},
+        })  # fmt: skip
+    figure = empty_figure("", "", height)
+    figure.add_traces(traces)
+    margin = {"l": 56, "r": 14, "t": 0, "b": 0}
+    figure.update_layout(axes, annotations=titles, margin=margin, **_plain("shares"))
+    return figure
+
+
+def value_boxes(samples: Mapping[str, Sequence[float]], title: str) -> Figure:
+    """Draw the median, the quartiles, and the 5th and 95th percentile of each sample's values."""
+    figure = empty_figure("", escaped(title), 280 + _room_for(samples))
+    ends = np.array([np.percentile(values, [5, 25, 50, 75, 95]) for values in samples.values()]).T.tolist()
+    box = dict(zip(("lowerfence", "q1", "median", "q3", "upperfence"), ends, strict=True))
+    figure.add_trace(
+        {"type": "box", "x": list(range(len(samples))), "name": "", "marker": {"color": Z}, **box}
+    )
+    figure.update_layout(xaxis=_sample_axis(list(samples)) | {"automargin": True}, **_plain("values"))
+    return figure
+
+
+def _plain(name: str) -> dict[str, Any]:
+    saved = {"format": "svg", "filename": name}
+    return {"showlegend": False, "hovermode": "closest", "meta": {"saved": saved}}
+
+
+def _sample_axis(names: Sequence[str]) -> dict[str, Any]:
+    ticks = list(range(0, len(names), math.ceil(len(names) / NAMED)))
+    return {
+        "tickvals": ticks, "ticktext": [escaped(_cut(names[at], LETTERS)) for at in ticks], "tickangle": -90,
+        "range": [-0.6, len(names) - 0.4], "showgrid": False, "zeroline": False, "showline": True,
+        "automargin": False,
+    }  # fmt: skip
+
+
+def _room_for(names: Mapping[str, Any]) -> int:
+    """Return the pixels that upright names need."""
+    return 14 + 8 * min(LETTERS, max(map(len, names)))
+
+
+def _cut(name: str, most: int) -> str:
+    return name if len(name) <= most else f"{name[: most // 3]}…{name[most // 3 + 1 - most :]}"
+
+
+def _listed(values: Any) -> list[float | None]:
+    """Short numbers take less room than plotly's encoding of arrays."""
+    return [None if math.isnan(value) else value for value in values.round(2).tolist()]
