@@ -40,6 +40,12 @@ def test_worse_predictions_take_more_rounds_and_unreadable_images_are_no_matches
     assert checked(0.05) == 60 < checked(0.3)
 
 
+def test_the_candidates_of_several_examples_give_their_exact_matches():
+    vectors = torch.randn(2000, 8, generator=torch.Generator().manual_seed(0))
+    found = search_candidates(Index(vectors), vectors[:3], vectors[:3], 10, lambda rows: vectors[rows])
+    assert dict(found) == pytest.approx(dict(Index(vectors).search(vectors[:3], 10)), abs=1e-5)
+
+
 def test_search_gives_the_exact_matches_and_uses_full_vectors_once_it_has_them(cheap_run, waves):
     quick = sg.search(cheap_run, "007.png", count=5)
     assert full_vectors(cheap_run, waves) < 130

@@ -13,6 +13,7 @@ import tifffile
 from PIL import Image
 
 import stopgrad as sg
+from stopgrad.errors import UsageError
 
 from .conftest import paint, rows_of
 from .test_page import open_page
@@ -35,6 +36,21 @@ def test_a_notebook_shows_the_pictures_with_their_names_as_text(run, photos):
     for name, jpeg in zip(["007.png", *found.column("id")], re.findall('base64,(.*?)"', page), strict=True):
         shown = np.asarray(Image.open(io.BytesIO(b64decode(jpeg))), float)
         assert np.abs(shown - Image.open(photos / name)).mean() < 4
+
+
+def test_several_examples_are_matched_by_their_mean_cosine(prepared_run, stopgrad):
+    names = ["000.png", "001.png"]
+    alone = [sg.search(prepared_run, name, count=1000, quiet=True).matches for name in names]
+    cosines = [{one["id"]: one["similarity"] for one in matches} for matches in alone]
+    means = {name: (cosines[0][name] + cosines[1][name]) / 2 for name in cosines[0]}
+    found = sg.search(prepared_run, names, count=7, quiet=True)
+    assert found.column("similarity") == pytest.approx(sorted(means.values())[:-8:-1], abs=2e-4)
+    assert found.column("similarity") == pytest.approx([means[name] for name in found.column("id")], abs=2e-4)
+    assert (found.query, found._repr_html_().count("<b>query</b>")) == (names, 2)
+    assert stopgrad("search", prepared_run, *names, "--count", 7, "--json").json["matches"] == found.matches
+    assert stopgrad("search", prepared_run, names[0], "--json").json["query"] == names[0]
+    with pytest.raises(UsageError, match="at least one picture"):
+        sg.search(prepared_run, [])
 
 
 def test_exact_copies_agree_in_all_slices_frames_and_bits(run, tmp_path):

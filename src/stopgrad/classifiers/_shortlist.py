@@ -7,7 +7,7 @@ import torch
 from torch import Tensor
 
 from stopgrad.classifiers.labels import Ints
-from stopgrad.classifiers.neighbours import Index, unit
+from stopgrad.classifiers.neighbours import Index, mean_unit, unit
 
 PER_MATCH, FEWEST = 3, 30
 """A round checks so many candidates for each match that is asked for, and at least so many."""
@@ -21,12 +21,12 @@ def search_candidates(
 
     Args:
         cheap: predictions of all N full vectors. Their mean stands for that of the full ones.
-        cheap_query, query: both vectors (D,) of the picture. The first has the errors that similar pictures
-            have, so that its copies always rank high.
+        cheap_query, query: both vectors of the picture, as for `Index.search`. The first has the errors that
+            similar pictures have, so that its copies always rank high.
         count: number of matches.
         full: computes the full vectors of some rows; NaN for an image that cannot be read.
     """
-    queries = unit(torch.stack([query, cheap_query]), cheap.mean)
+    queries = torch.stack([mean_unit(one, cheap.mean) for one in (query, cheap_query)])
     order = (cheap.units @ queries.mean(0)).argsort(descending=True, stable=True).numpy()
     cosines, step = np.full(len(order), np.nan), max(FEWEST, PER_MATCH * count)
     for start in range(0, len(order), step)[:MOST_ROUNDS]:

@@ -19,6 +19,11 @@ def unit(vectors: Tensor, mean: Tensor) -> Tensor:
     return normalize(centred, out=centred)
 
 
+def mean_unit(queries: Tensor, mean: Tensor) -> Tensor:
+    """Return the vector (D,) whose product with a `unit` is its mean cosine to queries (Q, D), or to one."""
+    return unit(torch.atleast_2d(queries), mean).mean(0)
+
+
 def nearest(queries: Tensor, bank: Tensor, count: int) -> tuple[Tensor, Tensor]:
     """Return the cosines and the rows (Q, K) of the unit vectors nearest to each query, the best first."""
     return _nearest.nearest(queries, bank, count, units=True)
@@ -33,8 +38,8 @@ class Index:
         self.mean, self.units = mean, unit(vectors, mean)
 
     def search(self, query: Tensor, count: int) -> list[tuple[int, float]]:
-        """Return the rows that are nearest to a vector (D,), with their cosines."""
-        cosines, rows = nearest(unit(query[None], self.mean), self.units, count)
+        """Return the rows nearest to a vector (D,), or to several (Q, D), with their mean cosines."""
+        cosines, rows = nearest(mean_unit(query, self.mean)[None], self.units, count)
         return list(zip(rows[0].tolist(), cosines[0].tolist(), strict=True))
 
 

@@ -14,7 +14,9 @@ app = typer.Typer()
 @app.command()
 def search(
     run: Run,
-    image: Annotated[Path, typer.Argument(metavar="IMAGE", help="The picture to search by.")],
+    images: Annotated[
+        list[Path], typer.Argument(metavar="IMAGE...", help="The picture to search by, or several examples.")
+    ],
     data: Folder = None,
     count: Annotated[int, typer.Option(min=1, metavar="N", help="Number of images to list.")] = 10,
     device: Device = "auto",
@@ -26,10 +28,11 @@ def search(
         bool, typer.Option("--exact", help="Use the full encoder for every image, also in a large folder.")
     ] = False,
 ) -> None:
-    """List the images that are most similar to a picture."""
+    """List the images that are most similar to a picture, or to several."""
     with at_work(quiet):
         from stopgrad.jobs.searching import search as job
 
+        image = images if len(images) > 1 else images[0]
         result = job(run, image, with_sets(data, sets, tile), count=count, device=device, exact=exact)
     lines = [f"{match['similarity']:6.3f}  {match['id']}" for match in result["matches"]]
     show(result, as_json, lines + remarks(result))

@@ -1,11 +1,13 @@
-"""`stopgrad search`: the images that are most similar to a picture."""
+"""`stopgrad search`: the images that are most similar to one picture or several."""
 
 import os
 from base64 import b64encode
+from collections.abc import Sequence
 from html import escape
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any, TypeAlias
 
+import torch
 from numpy.typing import NDArray
 from torch import Tensor, nn
 
@@ -39,13 +41,14 @@ class Matches(TableResult):
     A notebook shows the pictures of the query and of the matches.
     """
 
-    query: str
+    query: str | list[str]
     exact: bool
     matches: list[dict[str, Any]]
     _jpegs: tuple[bytes | None, ...] = ()
 
     def _repr_html_(self) -> str:
-        captions = [("query", self.query), *((f"{one['similarity']:.3f}", one["id"]) for one in self.matches)]
+        captions = [("query", name) for name in ([self.query] if isinstance(self.query, str) else self.query)]
+        captions += [(f"{one['similarity']:.3f}", one["id"]) for one in self.matches]
         figures = [_figure(jpeg, *lines) for jpeg, lines in zip(self._jpegs, captions, strict=False)]
         rest = [f"and {len(captions) - len(figures):,} more"] if len(captions) > len(figures) else []
         remarks = "".join(f"<p>{escape(line)}</p>" for line in (*rest, *self.notes))
@@ -65,15 +68,16 @@ def _figure(jpeg: bytes | None, title: str, name: str) -> str:
 
 @job()
 def search(
-    run: str | Path, image: Picture, data: Data = None, *,
+    run: str | Path, image: "Picture | Sequence[Picture]", data: Data = None, *,
     count: int = 10, device: str = "auto", quiet: bool = False, exact: bool = False,
     model: nn.Module | None = None,
 ) -> Matches:  # fmt: skip
-    """Find the images that are most similar to a picture.
+    """Find the images that are most similar to a picture, or to several examples.
 
     Args:
         run: a run folder.
-        image: any image file, the id of one of the images or tiles, a PIL image or an array.
+        image: any image file, the id of one of the images or tiles, a PIL image or an array; or a list of
+            these.
         data: the folder or the images to search; by default the run's images.
         count: number of images to return.
         device: "auto", "cpu", "cuda" or "mps".
@@ -84,7 +88,8 @@ def search(
 
     Returns:
         Under ``matches``, each image's ``id`` and ``similarity``, the cosine of the centred vectors.
-        ``exact`` says whether all images were compared by their full vectors.
+        With several examples, it is the mean of their cosines. ``exact`` says whether all images were
+        compared by their full vectors.
 
     Raises:
         UsageError: if the run, the picture or the folder cannot be read.
@@ -92,23 +97,30 @@ def search(
     Examples:
         >>> found = sg.search("runs/first", "photos/cats/0.jpg", count=5)  # doctest: +SKIP
         >>> found.table  # doctest: +SKIP
+        >>> found = sg.search("runs/first", ["photos/cats/0.jpg", "photos/cats/1.jpg"])  # doctest: +SKIP
     """
-    if name := str(image) if isinstance(image, str | Path) else "":
+    is_list = isinstance(image, list | tuple)
+    examples = list(image) if isinstance(image, list | tuple) else [image]
+    names = [str(one) if isinstance(one, str | Path) else "" for one in examples]
+    for name in filter(None, names):
         local_input(name)
+    if not examples:
+        raise UsageError("image: give at least one picture to search by")
     if count < 1:
         raise UsageError("count: must be at least 1")
     with display(not quiet):
         source = ImageSource.find(Inputs.open(run, data, device=device, model=model, exact=exact))
-        pixels = _pixels(source, image)
+        pictures = [_pixels(source, one) for one in examples]
+        query = torch.stack([vector_of(source.loaded, pixels) for pixels in pictures])
         inference = inference_for(source)
-        embedded, nearest = inference.search(pixels, vector_of(source.loaded, pixels), count)
+        embedded, nearest = inference.search(pictures, query, count)
         found = _named(embedded, nearest)
         jpegs = small_jpegs(embedded.part, [embedded.row_of[match["id"]] for match in found[:SHOWN]])
     columns = {key: [match[key] for match in found] for key in ("id", "similarity")}
-    about = {**embedded.described(), "query": name, "exact": embedded.is_exact}
+    about = {**embedded.described(), "query": names if is_list else names[0], "exact": embedded.is_exact}
     about["notes"] += inference.notes
     result = Matches({**about, "matches": found}, columns)
-    result._jpegs = (thumbnail(pixels, SMALL, "JPEG"), *jpegs)
+    result._jpegs = (*(thumbnail(pixels, SMALL, "JPEG") for pixels in pictures), *jpegs)
     return result
 
 

@@ -100,22 +100,23 @@ class CascadedInference(Inference):
         return self.embedded
 
     def search(
-        self, pixels: Tensor, query: Tensor, count: int
+        self, pictures: list[Tensor], query: Tensor, count: int
     ) -> tuple[EmbeddedImages, list[tuple[int, float]]]:
         """Compute the full vectors of only those candidates that the cheap ones find."""
         embedded, vectors = self.for_candidates(), self._vectors
         if embedded.is_exact or vectors.cheap is None:
-            return super().search(pixels, query, count)
+            return super().search(pictures, query, count)
 
         def full(candidates: Ints) -> Tensor:
             rows = embedded.rows[candidates]
             readable = vectors.full.complete(rows, "Checking candidates")
-            found = torch.full((len(rows), len(query)), torch.nan)
+            found = torch.full((len(rows), query.shape[1]), torch.nan)
             found[np.isin(rows, readable)] = vectors.full.of(readable)
             return found
 
         self.notes.append("cheap vectors chose the candidates and may miss some; --exact checks all")
-        cheap_query = cheap_vector_of(self.source.loaded, vectors.cheap.head, pixels)
+        loaded, head = self.source.loaded, vectors.cheap.head
+        cheap_query = torch.stack([cheap_vector_of(loaded, head, pixels) for pixels in pictures])
         return embedded, search_candidates(Index(embedded.vectors), cheap_query, query, count, full)
 
 

@@ -40,7 +40,7 @@ class Inference:
         return self.embedded
 
     def search(
-        self, pixels: Tensor, query: Tensor, count: int
+        self, pictures: list[Tensor], query: Tensor, count: int
     ) -> tuple[EmbeddedImages, list[tuple[int, float]]]:
-        """Return the images, and `Index.search` among them. ``query`` is the full vector of ``pixels``."""
+        """Return the images, and `Index.search` among them. ``query`` (Q, D) has the full vectors."""
         return self.embedded, Index(self.embedded.vectors).search(query, count)
