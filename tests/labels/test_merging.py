@@ -7,6 +7,7 @@ import numpy as np
 import pytest
 
 from stopgrad.classifiers.labels import CHOSEN, RANDOM, RESERVED, Entry
+from stopgrad.labels.tracking.table import Table
 
 from .conftest import labels_of, opened, read, write
 
@@ -117,3 +118,17 @@ def test_classes_that_are_renamed_in_the_table_keep_their_keys(page):
         answer(page, number, label)
     save(read(FILE), n5="z", n7="z", n6="y")
     assert opened(FILE, writing=True).class_order() == ["a", "z", "y"]
+
+
+@pytest.mark.parametrize("columns", ["id,label,asked", "note;asked;label;id;patient", "id,label"])
+def test_added_answers_are_not_parsed_again_but_mean_the_same(columns, monkeypatch):
+    FILE.write_text(f"{columns}\n\n")
+    record, random, parsed, parse = opened(FILE, writing=True), np.random.default_rng(0), [], Table._read
+    monkeypatch.setattr(Table, "_read", lambda table: parsed.append(table) or parse(table))
+    entries = [Entry("a", CHOSEN), Entry("=b", "confirmed"), Entry("", "skipped")]
+    for rows in random.permutation(len(record.ids))[:12].reshape(4, 3).tolist():
+        record.save(dict(zip(rows, entries, strict=True)), {})
+        own, fresh = record.top.read(), opened(FILE, writing=True).top.read()
+        for part in ("lines", "table", "notes", "placed", "history", "restored", "disputed"):
+            assert getattr(own, part) == getattr(fresh, part), part
+    assert parsed.count(record.top) == 1  # after the classes were new

@@ -9,6 +9,7 @@ import re
 import zlib
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
+from functools import lru_cache
 from pathlib import Path, PurePath, PurePosixPath, PureWindowsPath
 from typing import NamedTuple
 
@@ -121,11 +122,16 @@ def marks_of(file: Path) -> str:
             start, size = stream.read(_MARKED_BYTES), stream.seek(0, os.SEEK_END)
     except OSError:
         return ""
-    body = start.splitlines()[1 : None if len(start) == size else -1]
+    return _marked_lines(start, len(start) == size) or f"{_OF_BYTES}{zlib.crc32(start, size % 2**32):08x}"
+
+
+@lru_cache(1)  # each save of the labelling page asks, and seldom changes the start of a long table
+def _marked_lines(start: bytes, is_whole: bool) -> str:
+    body = start.splitlines()[1 : None if is_whole else -1]
     lines = [] if b"\0" in start else list(map(_cells, body))
     most = max(map(len, lines), default=0)
     if not 2 <= most <= _MOST_CELLS:
-        return f"{_OF_BYTES}{zlib.crc32(start, size % 2**32):08x}"
+        return ""
     fullest = {",".join(sorted(cells)) for cells in lines if len(cells) == most}
     return " ".join(sorted(fullest, key=lambda line: zlib.crc32(line.encode()))[:_MARKED_LINES])
 

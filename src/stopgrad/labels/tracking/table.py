@@ -10,7 +10,7 @@ import shutil
 import time
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager, nullcontext, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from stopgrad._utils.files import write_text
@@ -92,7 +92,7 @@ class Said:
     @property
     def classes(self) -> set[str]:
         """The labels, whatever their letter case."""
-        return {same(line.label) for line in self.lines.values() if line.label}
+        return set(map(same, {line.label for line in self.lines.values()} - {""}))
 
 
 class Table:
@@ -125,6 +125,7 @@ class Table:
         self._is_first_reading = True
         self._stored: list[bytes] = []
         self._last: tuple[Stamp | None, Said] | None = None
+        self._next: tuple[Stamp, Said] | None = None  # what a change has made of it, if that is known
 
     @property
     def can_write(self) -> bool:
@@ -166,7 +167,7 @@ class Table:
                 f"Not saved: {self.place}: {error.strerror or first_line(error)}{hint}"
             ) from error
         finally:
-            self._last = None
+            self._last, self._next = self._next, None
 
     def write(
         self, said: Said, changes: Mapping[int, Entry], groups: Mapping[int, str], confirm: bool = False
@@ -185,6 +186,7 @@ class Table:
         history.origin.group = group_column(sheet, self.settings, history) or history.origin.group
         column, touched = history.origin.group or "group", list[int]()
         step: Step = {}
+        only_adds = confirm and groups.keys().isdisjoint(changes) and self._only_adds(said, changes)
         for number, (row, entry) in enumerate(changes.items()):
             lines = self._lines_for(said, sheet, row, entry)
             before = {line.at: [line.label, line.asked] for line in said.placed.lines.get(row, ())}
@@ -215,8 +217,34 @@ class Table:
         # In this order, a kill leaves no line without its image, and confirms nothing that was not saved.
         history.save(self.folder)
         real = Path(os.path.realpath(str(self.place)))  # replacing a link would leave its target behind
-        write_text(real, csv_text(sheet.cells, sheet.separator))
+        write_text(real, text := csv_text(sheet.cells, sheet.separator))
         history.save_confirmed(self.folder)
+        if only_adds:
+            self._go_on_with(said, changes, list(step), text)
+
+    def _only_adds(self, said: Said, changes: Mapping[int, Entry]) -> bool:
+        """Whether changes are new lines with old classes, which leave the meaning of all others as it is."""
+        history, ids = said.history, self._scope.contents.ids
+        if said.restored is not None or said.disputed or said.table.notes or not history.confirmed:
+            return False
+        classes = {"", *(line.label for line in said.lines.values())}
+        return not said.table.measurements and all(
+            label in classes and asked and row not in said.placed.lines and ids[row] not in history.images
+            for row, (label, asked) in changes.items()
+        )
+
+    def _go_on_with(self, said: Said, added: Mapping[int, Entry], keys: list[str], text: str) -> None:
+        """Take in the last lines of the ``text`` that was written. Parsing a long table again is slow."""
+        assert said.sheet is not None
+        stamp, stored = stamp_of(self.place), list(map(self._bytes_of, [self.place, *files_in(self.folder)]))
+        is_as_written = stored[0] == text.encode(errors="replace")  # an editor takes no lock
+        if is_as_written and keys == [self._scope.contents.ids[row] for row in added]:
+            for at, (row, key) in enumerate(zip(added, keys, strict=True), len(said.sheet.cells) - len(keys)):
+                said.lines[row] = line = Line(key, key, *added[row], at=at, row=at)
+                said.placed.lines[row] = [line]
+                if line.label:
+                    said.table.columns["label"][at] = line.label
+            self._stored, self._next = stored, (stamp, replace(said))
 
     def settle(self, said: Said, rows: Collection[int]) -> None:
         """End the dispute about some rows in favour of the table. ``said`` is from `changing`."""
