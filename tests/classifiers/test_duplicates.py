@@ -84,6 +84,15 @@ def test_dots_blank_images_and_shared_borders_are_no_copies():
     assert groups([*dots, *blank, *framed]) == []
 
 
+def test_different_blobs_on_open_water_are_no_copies():
+    rng, (y, x) = np.random.default_rng(0), np.mgrid[-32:32, -32:32]
+    water = 110 + rng.normal(0, 0.5, (10, 64, 64))
+    radius, angle = np.hypot(x, y), np.arctan2(y, x)
+    water[0] -= 20 * (radius < 4)
+    water[1] -= 20 * (radius < 4 + 0.7 * np.sin(3 * angle))
+    assert groups(water.astype(np.uint8)) == []
+
+
 def test_copies_of_drawings_on_white_are_found():
     drawings = [Image.new("L", (105, 105), 255) for _ in range(12)]
     for seed, drawing in enumerate(drawings):

@@ -28,6 +28,8 @@ DETAILED = 60
 RATIO, NOISE, RIVAL = 0.45, 0.02, 2
 """Other pairs are copies if their distance, plus `NOISE`, is below this share of the distance to the third
 nearest image. So the threshold follows how alike the images of a folder are."""
+SPARSE = 0.9
+"""Least correlation of two images that are not `DETAILED`. Two blobs stand out among empty images too."""
 _AT_ONCE = 64
 
 
@@ -122,6 +124,7 @@ class _CopySearch:
         first, second = self._aligned(pairs)
         distance, sure = _compared(first, second)
         close = sure | self._stand_out(pairs, distance)
+        close &= (distance < 1 - SPARSE) | (detail(first).maximum(detail(second)) > DETAILED)
         close &= likeness(list(first), list(second)) > 0  # they share more than a black border
         for at in distance.argsort()[:CANDIDATES].tolist():
             if close[at] and not differ_in_one_place(self._picture(others[at]), self._picture(image)):
