@@ -131,10 +131,13 @@ def test_numbers_in_other_columns_are_not_taken_for_files(content, tmp_path, tab
     assert read(tmp_path, labels=table(content))[0] == {"000.jpg": "1", "001.jpg": "0"}
 
 
-WESTERN = ["Grün", "é", "µ", "5 µm", "Möwe", "abîmé", "maçã", "blå"]
+WESTERN = ["Grün", "é", "µ", "5 µm", "Möwe", "forêt", "maçã", "blå"]
+WESTERN += ["dañado", "20°C", "a – b", "cm²", "cœur", "Crohn’s", "björk", "chêne", "ærfugl", "AÇÃO"]
+LIKE_OTHERS = ["naïve", "abîmé", "rivière"]  # alone, their bytes could as well be Latvian or Czech
 WORDS = {
-    "cp1252": [*WESTERN, "dañado", "naïve", "20°C", "a – b"], "mac_roman": [*WESTERN, "dañado", "20°C"],
-    "cp850": [*WESTERN, "niño"], "cp1250": ["kočka", "żółty"], "cp1251": ["да", "собака", "А"],
+    "cp1252": [*WESTERN, *LIKE_OTHERS], "mac_roman": [*WESTERN, *LIKE_OTHERS], "cp850": [*WESTERN, *LIKE_OTHERS, "niño", "saudável"],
+    "cp1254": ["ağaç", "sağlıklı", "yeşil"], "cp1257": ["pušis", "beržas", "upė", "bērzs", "ābols"],
+    "cp1250": ["kočka", "żółty"], "cp1251": ["да", "собака", "А"],
     "cp932": ["猫", "良品"], "gbk": ["正常", "合格"], "cp949": ["고양이"],
 }  # fmt: skip
 
@@ -142,7 +145,7 @@ WORDS = {
 @pytest.mark.parametrize("code_page", WORDS)
 @pytest.mark.parametrize("rows", [2, 40])
 def test_no_garbled_class_passes(code_page, rows, table):
-    for word in WORDS[code_page]:
+    for word in (word for word in WORDS[code_page] if b"?" not in word.encode(code_page, "replace")):
         text = "file;label\r\n" + "".join(f"img_{i:03}.jpg;{(word, 'x')[i % 2]}\r\n" for i in range(rows))
         for unicode in ("utf-8", "utf-8-sig", "utf-16", "utf-16-le"):
             assert read_text(table(text.encode(unicode))) == (text, None)

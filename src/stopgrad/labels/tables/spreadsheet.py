@@ -25,10 +25,12 @@ _ENCODINGS = (
     "ascii", "utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32",
     "cp1252", "mac_roman", "cp850", "cp1250", "cp1251", "cp1254", "cp1257", "cp932", "gb18030",
 )  # fmt: skip
-_SURE = 0.5
-"""chardet's confidence is above 0.8 for Unicode. For small tables in code pages it is below 0.2, and often
-wrong."""
-_DOUBTFUL = re.compile(r"[^\0-\x7f\xa0°µÀ-ÿ]|Ã[\xa0µ]|\bæ|\b(?![àé])[À-ÿ]+\b")
+_USUAL = 0.002
+"""The head start of cp1252. chardet gives nearly no confidence to any code page for signs such as µ."""
+_DOUBTFUL = re.compile(
+    r"[^\0-\x7f\xa0°±²³µ½®–’€œÀ-ÿ]|[ðþýÐÞÝ]|Ã[\x80-\xbf]|[a-z][\xa0°±½®–€][a-z]|(?<![a-zA-Z])[’–][a-zA-Z]|\bæ[a-z]?\b"
+    r"|\b(?![àéåöØ]\b)[À-ÿœ]+\b"
+)
 """Signs and words that are rare in Western names, but are what other alphabets look like in cp1252."""
 _SNIFFED = 5
 """Number of lines that show the separator. In more, commas in the labels would outweigh the headings."""
@@ -83,19 +85,30 @@ def read_text(path: Place) -> tuple[str, str | None]:
         UsageError: if the file cannot be read, is not text, or its letters are uncertain.
     """
     content = read_bytes(path)
-    found = chardet.detect(
-        content, max_bytes=len(content) + 1, include_encodings=_ENCODINGS, compat_names=False
-    )
-    if (encoding := found["encoding"]) is None:
-        raise UsageError("not a table of text; save it as CSV")
-    text, is_sure = content.decode(encoding, "replace"), found["confidence"] >= _SURE
-    is_western = not is_sure and text == content.decode("latin-1") and not _DOUBTFUL.search(text)
-    if not (is_sure or is_western) or text != content.decode(encoding, "ignore"):
+    encoding = next(iter(_encodings_of(content)))
+    is_unicode = encoding.startswith(("ascii", "utf"))
+    if not is_unicode:  # file names and repeated labels would drown the few letters that tell the code page
+        cells = dict.fromkeys(cell for cell in re.split(rb"[,;\t\r\n]", content) if not cell.isascii())
+        scores = _encodings_of(b" ".join(cells) or content)
+        encoding = max(scores, key=lambda name: scores[name] + _USUAL * (name == "cp1252"))
+    text = content.decode(encoding, "replace")
+    is_western = not is_unicode and text == content.decode("cp1252", "replace") and not _DOUBTFUL.search(text)
+    if not (is_unicode or is_western) or text != content.decode(encoding, "ignore"):
         raise UsageError(
             f"its encoding is uncertain (perhaps {encoding}), so letters could be wrong; save it as UTF-8 "
             "(in Excel: CSV UTF-8)"
         )
     return text.replace("\ufeff", "").replace("\0", "").rstrip("\x1a"), "cp1252" if is_western else None
+
+
+def _encodings_of(content: bytes) -> dict[str, float]:
+    """Return the confidence of each possible encoding, the highest first."""
+    found = chardet.detect_all(
+        content, True, max_bytes=len(content) + 1, include_encodings=_ENCODINGS, compat_names=False
+    )
+    if found[0]["encoding"] is None:
+        raise UsageError("not a table of text; save it as CSV")
+    return {one["encoding"]: one["confidence"] for one in found if one["encoding"]}
 
 
 def is_json(text: str) -> bool:
