@@ -117,6 +117,18 @@ def test_no_shared_file_has_a_path_a_patient_or_a_picture(traced, made, tmp_path
     assert leaks(private, project) == {"patient", "picture"}
 
 
+@pytest.mark.ci
+def test_a_pickled_encoder_does_not_tell_where_its_first_weights_were(made, tmp_path):
+    project, model = made[1], {"model": "resnet18", "stages": 1}
+    torch.save(
+        build_encoder(EncoderSettings(name="resnet18"), 3, 128).body.state_dict(), project / "first.pth"
+    )
+    weights, run = str(project / "first.pth"), tmp_path / "run"
+    sg.pretrain(project / "photos", out=run, weights=weights, epochs=1, quiet=True, **model)
+    assert leaks(pickle.dumps(sg.load_encoder(run)), project) == set()
+    assert "place" not in leaks((run / "report.html").read_bytes(), project)
+
+
 def test_a_pickled_adapter_gives_a_run_that_knows_its_learned_labels(made, in_scratch):
     adapter, project = made
     shared, photos = pickle.loads(pickle.dumps(adapter)), project / "photos"

@@ -12,6 +12,7 @@ from stopgrad.networks._given import refuse_unused, template_of
 from stopgrad.runs.lineage import tell_newest
 from stopgrad.runs.loading import load_run
 from stopgrad.stored.exports import export_files
+from stopgrad.stored.private_paths import without_paths
 from stopgrad.stored.run import RunFolder
 
 
@@ -45,5 +46,7 @@ def load_encoder(path: str | Path, *, model: nn.Module | None = None) -> Pretrai
     loaded = load_run(path, "cpu", module=module)
     tell_newest(path)
     encoder, facts = loaded.encoder, loaded.facts
+    # the result may be pickled and shared
+    encoder.settings = encoder.settings.but(weights=without_paths(encoder.settings.weights))
     transform = Transform(encoder.image_size, facts.mean, facts.std, encoder.settings.resize, loaded.reading)
     return PretrainedEncoder(encoder, transform)
