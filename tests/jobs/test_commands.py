@@ -86,8 +86,9 @@ def test_an_edited_table_and_a_better_classifier_are_kept(prepared_run):
     sg.classify(prepared_run, "c.csv", labels=table())
     Path("c.csv").write_bytes(edited := Path("c.csv").read_bytes().replace(b"red", b"pink", 1))
     better = (prepared_run / "classifier.safetensors").read_bytes()
-    sg.classify(prepared_run, "c.csv", labels=table(3))
+    notes = " ".join(sg.classify(prepared_run, "c.csv", labels=table(3))["notes"])
     assert Path("c.csv.bak").read_bytes() == edited
+    assert "kept as c.csv.bak corrections in that file count only in its column 'label'" in notes
     assert (prepared_run / "classifier-1.safetensors").read_bytes() == better
 
 

@@ -77,6 +77,7 @@ def test_every_form_gives_the_same_labels(form, root, table):
         ("file,size,age\na/x.jpg,1,2", "data.label=COLUMN; columns: file, size, age"),
         ("file,label,label\na/x.jpg,1,2", "two columns called 'label'"),
         ("file,label\nother.jpg,fox", "no row names an image of the folder: other.jpg"),
+        ('// mine\n[\n {\n  "file": "a/x.jpg",\n  "label": "fox"\n }\n]', "seems to be JSON"),
         (b"PK\x03\x04", "save it as CSV"),
         ("", "needs a column"),
     ],
@@ -135,7 +136,8 @@ WESTERN = ["Grün", "é", "µ", "5 µm", "Möwe", "forêt", "maçã", "blå"]
 WESTERN += ["dañado", "20°C", "a – b", "cm²", "cœur", "Crohn’s", "björk", "chêne", "ærfugl", "AÇÃO"]
 LIKE_OTHERS = ["naïve", "abîmé", "rivière"]  # alone, their bytes could as well be Latvian or Czech
 WORDS = {
-    "cp1252": [*WESTERN, *LIKE_OTHERS], "mac_roman": [*WESTERN, *LIKE_OTHERS], "cp850": [*WESTERN, *LIKE_OTHERS, "niño", "saudável"],
+    "cp1252": [*WESTERN, *LIKE_OTHERS], "mac_roman": [*WESTERN, *LIKE_OTHERS],
+    "cp850": [*WESTERN, *LIKE_OTHERS, "niño", "saudável"],
     "cp1254": ["ağaç", "sağlıklı", "yeşil"], "cp1257": ["pušis", "beržas", "upė", "bērzs", "ābols"],
     "cp1250": ["kočka", "żółty"], "cp1251": ["да", "собака", "А"],
     "cp932": ["猫", "良品"], "gbk": ["正常", "合格"], "cp949": ["고양이"],
@@ -233,7 +235,6 @@ def test_a_column_called_group_takes_no_patient_apart(tmp_path, table):
 @pytest.mark.parametrize(
     ("content", "says"),
     [
-        ("id,number,label\n0,1,a\n1,2,a\n2,0,b", "file names are from 'id', not 'number'"),
         ("file,label,group,patient\n0.jpg,a,control,P1", "groups are from 'group', not 'patient'"),
         ("file,split\n2.jpg,train", "in train by the table, which decides: test/2.jpg"),
     ],
@@ -241,6 +242,72 @@ def test_a_column_called_group_takes_no_patient_apart(tmp_path, table):
 def test_a_choice_between_two_readings_gets_a_note(content, says, tmp_path, table):
     write(tmp_path, "train/0.jpg", "train/1.jpg", "test/2.jpg")
     assert says in read(tmp_path, labels=table(content))[2]
+
+
+@pytest.mark.parametrize(
+    ("content", "role", "column", "first", "chosen"),
+    [
+        ("file,label,diagnosis\n0.jpg,a,x\n1.jpg,a,y\n2.jpg,b,y", "label", "diagnosis", "aab", "xyy"),
+        (
+            "file,class,class_id,species\n0.jpg,a,0,x\n1.jpg,a,0,y\n2.jpg,b,1,z",
+            "label",
+            "species",
+            "aab",
+            "xyz",
+        ),
+        ("id,number,label\n0,1,a\n1,2,a\n2,0,b", "image", "number", "aab", "baa"),
+    ],
+)
+def test_a_table_with_two_readings_is_refused_until_one_is_named(
+    content, role, column, first, chosen, tmp_path, table
+):
+    def labels(**settings):
+        found = read(tmp_path / "images", labels=table(content), **settings)[0]
+        return "".join(found[name] for name in sorted(found))
+
+    write(tmp_path / "images", "0.jpg", "1.jpg", "2.jpg")
+    with pytest.raises(UsageError, match=rf"could be the {role}s \(\w+, {column}\).*data.{role}=COLUMN"):
+        labels()
+    assert labels(**{role: column}) == chosen
+    assert labels(rules=5) == first  # a stored run keeps its labels
+
+
+@pytest.mark.parametrize(
+    ("content", "says"),
+    [
+        ("file,class_id,class\n0.jpg,1,a\n1.jpg,1,a\n2.jpg,0,b", "not 'class_id'"),
+        ("file,label,species\n0.jpg,a,NA\n1.jpg,a,\n2.jpg,b,NA", "not 'species'"),
+        ("file,label,asked,species\n0.jpg,a,,x\n1.jpg,a,,y\n2.jpg,b,,y", "not 'species'"),
+        ("id,class,confidence,flag,label\n0.jpg,a,1,,a\n1.jpg,b,1,,a\n2.jpg,b,1,,b", "type it into 'label'"),
+    ],
+)
+def test_a_second_column_that_leaves_no_doubt_gets_a_note(content, says, tmp_path, table):
+    write(tmp_path / "images", "0.jpg", "1.jpg", "2.jpg")
+    labels, _, notes = read(tmp_path / "images", labels=table(content))
+    assert labels == {"0.jpg": "a", "1.jpg": "a", "2.jpg": "b"}
+    assert says in notes
+
+
+@pytest.mark.parametrize(
+    ("title", "good", "bad"),
+    [
+        ("answer", "accept", "reject"),
+        ("Review status", "ok", "Rejected"),
+        ("labelled_by", "anna", "model"),
+        ("is_verified", "TRUE", "FALSE"),
+        ("score", "3", "0.93"),
+        ("prob_b", "", "0.93"),
+    ],
+)
+def test_labels_that_another_column_puts_in_doubt_need_to_be_named(title, good, bad, tmp_path, table):
+    def labels(cell, **settings):
+        file = table(f"file,label,{title}\n0.jpg,a,{good}\n1.jpg,b,{cell}")
+        return read(tmp_path / "images", labels=file, **settings)[0]
+
+    write(tmp_path / "images", "0.jpg", "1.jpg")
+    with pytest.raises(UsageError, match=r"--set data\.label="):
+        labels(bad)
+    assert labels(good) == labels(bad, label="label") == labels(bad, rules=5) == {"0.jpg": "a", "1.jpg": "b"}
 
 
 @pytest.mark.parametrize("before", ["cam1", "../cam1", "{}/cam1", "D:\\old\\cam1", "Monday/cam2"])

@@ -116,8 +116,12 @@ def test_label_studio_with_two_questions_needs_a_choice(labels):
 
 @pytest.mark.parametrize("question", ["species", "Label", "class_name"])
 def test_of_two_questions_that_with_a_usual_heading_has_the_labels(labels, question):
-    export = tasks(*([answer("good", question="choice"), answer(one, question=question)] for one in "ab"))
-    assert labels(export)[0] == "a b - - - -"
+    def export(other):
+        return tasks(*([answer("good", question=other), answer(one, question=question)] for one in "ab"))
+
+    assert labels(export("quality"))[0] == "a b - - - -"
+    with pytest.raises(UsageError, match=rf"data\.label=NAME: diagnosis, {question}"):
+        labels(export("diagnosis"))
 
 
 def test_the_columns_of_pandas_are_not_taken_for_fiftyones_labels(labels):

@@ -3,7 +3,7 @@
 import typer
 
 from stopgrad.cli.options import Data, DataDir, DataSets, Device, Labels, Run, Tile, with_sets
-from stopgrad.cli.output import Json, Quiet, at_work, percent, show
+from stopgrad.cli.output import Json, Quiet, at_work, percent, show, skipped_lines
 
 app = typer.Typer()
 
@@ -26,7 +26,6 @@ def probe(
     """
     with at_work(quiet) as jobs:
         from stopgrad.data.describe import describe
-        from stopgrad.data.skipped import Skipped
         from stopgrad.report.accuracies import ACCURACIES
         from stopgrad.report.cautions import cautions
 
@@ -43,7 +42,8 @@ def probe(
         result,
         as_json,
         [
-            *describe(result["read"], [Skipped(**file) for file in result["skipped"]]),
+            *describe(result["read"], []),
+            *skipped_lines(result["skipped"]),
             "Accuracy on the test images:",
             *lines,
             "kNN asks an image's nearest neighbours. A linear probe is a linear classifier on the vectors.",

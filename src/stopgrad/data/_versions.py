@@ -20,10 +20,12 @@ class DataRules:
     less_memory: bool = False  # see `FIRST_MEMORY`
     one_meaning: bool = True  # labels mean the same in Python objects, data sets and tables
     tools: bool = True  # the exports of labelling tools are read by their own conventions
+    one_reading: bool = True  # a table is refused if its other columns put the labels in doubt
 
 
 _SUFFIXES = (".bmp", ".jfif", ".jpe", ".jpeg", ".jpg", ".pgm", ".png", ".ppm", ".tif", ".tiff", ".webp")
-_FOURTH = DataRules(one_meaning=False, tools=False)
+_FIFTH = DataRules(one_reading=False)
+_FOURTH = replace(_FIFTH, one_meaning=False, tools=False)
 _THIRD = replace(
     _FOURTH, added_formats=False, output_masks=False, volumes=False, patients=False,
     label_kinds=False, more_columns=False,
@@ -33,4 +35,4 @@ _FIRST = replace(
     _THIRD, legacy_suffixes=_SUFFIXES, decodes_first=True, capped_holdout=False, legacy_resize=True,
     less_memory=True,
 )  # fmt: skip
-OPTIONS = {1: _FIRST, 2: _SECOND, 3: _THIRD, 4: _FOURTH, 5: DataRules()}
+OPTIONS = {1: _FIRST, 2: _SECOND, 3: _THIRD, 4: _FOURTH, 5: _FIFTH, 6: DataRules()}

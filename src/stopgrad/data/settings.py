@@ -14,7 +14,7 @@ from stopgrad._utils.resize import Fit
 from stopgrad.data._versions import OPTIONS, DataRules
 from stopgrad.data.decoding.reading import Reading
 
-RULES = 5
+RULES = 6
 TABLE_RULES = 3
 """The first rules that know tables, layouts and groups."""
 FOR_FOLDERS = {"labels", "layout", "group", "batch", "exclude", "channel_files", "tile"}
@@ -104,8 +104,8 @@ class DataSettings(Reading):
     held_out: float | None = Field(default=None, gt=0, le=0.35)
     """Share of the training images that is set aside for a missing validation or test part, each. With
     labels, only labelled images count. null is a tenth, or about 2,500 images if that is fewer."""
-    rules: Literal[1, 2, 3, 4, 5] = 5
-    """Version of the rules that find labels and splits. Runs of releases 0.1 to 0.4 have 1 to 4, so that
+    rules: Literal[1, 2, 3, 4, 5, 6] = 6
+    """Version of the rules that find labels and splits. Runs of releases 0.1 to 0.5 have 1 to 5, so that
     they keep theirs. Any of the five settings above brings at least 3."""
     split: str = "train"
     """Hugging Face: the split to train on."""

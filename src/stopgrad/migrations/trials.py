@@ -61,7 +61,7 @@ def upgraded(content: dict[str, Any], version: int) -> dict[str, Any]:
         data = settings.get("data") if isinstance(settings, dict) else None
         if isinstance(data, dict) and data.get("name") == "folder":
             data.setdefault("rules", 2)  # the splits that folders had before this setting
-        elif isinstance(data, dict) and data.get("rules") in (3, 4):
+        elif isinstance(data, dict) and data.get("rules") in (3, 4, 5):
             del data["rules"]  # later rules divide the standard data sets in the same way
     with suppress(ValueError):  # it has a setting that this version lacks, so no experiment asks for it
         content["spec"] = _completed(spec)

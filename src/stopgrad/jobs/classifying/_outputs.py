@@ -153,7 +153,8 @@ def _write_table(result: Classification, out: Place) -> Place:
                 out, result.embedded.part, result.table, result.predictions.model.classes
             )
     else:
-        notes = write_result(out, result.whole_table)
+        if notes := write_result(out, result.whole_table):
+            notes.append("corrections in that file count only in its column 'label', and only with --labels")
         if isinstance(out, Path) and out.match(f"{CLASSES.stem}*{CLASSES.suffix}"):
             OwnTables.of(result.embedded.source, result.labels_name).remember(out)
     result.notes += notes

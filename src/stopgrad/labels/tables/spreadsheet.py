@@ -124,6 +124,8 @@ def rows_of(text: str) -> Iterator[Row]:
     """
     if is_json(text):
         return rows_of_records(_json_records(text))
+    if re.search(r'(?m)^[ \t\[{]*"[^"\n]+":', text[:100_000]):
+        raise UsageError("seems to be JSON, but does not begin with an object; remove what stands before it")
     text = re.sub(r'\A"?sep=[^\r\n]+', "", text, flags=re.IGNORECASE)  # a hint for Excel
     return _cleaned(lines_of(text, separator_of(text)))
 

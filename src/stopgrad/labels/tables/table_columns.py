@@ -6,12 +6,13 @@ from dataclasses import dataclass, field
 from functools import cache, lru_cache
 from itertools import chain
 
+from stopgrad._utils.shell import quote
 from stopgrad.data.decoding.formats.dicom import GROUP_TAGS
 from stopgrad.data.settings import DataSettings
 from stopgrad.data.tiles.grid import parsed
-from stopgrad.data.usual_names import GROUPS, LABELS, SPLITS, names_prediction, some, splits_among
+from stopgrad.data.usual_names import GROUPS, LABELS, SPLITS, names_prediction, some, splits_among, words
 from stopgrad.errors import UsageError
-from stopgrad.labels.interpreter import EMPTY, meanings, plain
+from stopgrad.labels.interpreter import EMPTY, meanings, plain, same
 from stopgrad.labels.shapes.positions import Positions, find_positions, is_number
 from stopgrad.labels.tables.match_files import FileNames
 from stopgrad.labels.tables.spreadsheet import Row
@@ -32,6 +33,16 @@ _FOLDERS = {"folder", "foldername", "subfolder", "dir", "directory", "relativepa
 _BOOKKEEPING = {"asked", "annotationid", "annotator", "createdat", "updatedat", "leadtime"}
 """Columns that `stopgrad label` and Label Studio add."""
 CONFIDENCES = frozenset({"confidence", "conf", "probability", "prob", "proba"})
+_OF_REVIEW = {"answer", "status", "state", "review", "source", "origin", "annotator", "by"}
+_ACCEPTED = {"accepted", "approved", "validated", "verified", "confirmed", "reviewed"}
+_NOT_ACCEPTED = {
+    "reject", "rejected", "ignore", "skipped", "predicted", "prediction", "model", "auto", "unverified",
+}  # fmt: skip
+"""Cells by which a column with one of the two kinds of headings above withdraws a label."""
+_OF_CLASSIFY = (
+    "only the column 'label' is read, since 'class' holds predictions; if you have corrected a class, type "
+    "it into 'label'"
+)
 _YES = {"1", "true", "t", "yes", "y", "x", "wahr", "vrai", "verdadero"}
 _NO = {"0", "false", "f", "no", "n", "falsch", "faux", "falso"}
 
@@ -229,11 +240,40 @@ class _RoleSearch(Columns):
             usual.sort(key=lambda at: (self.keys[at] not in (role, f"{role}s"), at not in typed))
         if role == "group" and self.settings.options.tools and len(usual) > 1 and self._divides(*usual[:2]):
             usual[:2] = usual[1::-1]
-        if role not in self.places and usual:
-            self.places[role] = usual[0]
-            if len(usual) > 1:
-                first, second = (self.titles[at] for at in usual[:2])
-                self.notes.append(f"{role}s are from '{first}', not '{second}' (see data.{role})")
+        if role in self.places or not usual:
+            return
+        self.places[role] = first = usual[0]
+        if (
+            role == "label"
+            and self.keys[first] == "label"
+            and {"class", "confidence", "flag"} <= {*self.keys}
+        ):
+            self.notes.append(_OF_CLASSIFY)
+        elif len(usual) > 1:
+            # a data set's own types, and the answers to `stopgrad label`, leave no doubt
+            if role == "label" and not typed and "asked" not in self.keys:
+                self.refuse_rivals(role, [at for at in usual[1:] if self._contradicts(at, first)])
+            second = self.titles[usual[1]]
+            self.notes.append(f"{role}s are from '{self.titles[first]}', not '{second}' (see data.{role})")
+
+    def _contradicts(self, other: int, first: int) -> bool:
+        """Whether a column divides the images in another way. The numbers of the same classes do not."""
+        pairs = {(same(row[first]), same(row[other])) for row in self._of_images() if row[other]}
+        is_renaming = len(pairs) == len(dict(pairs)) == len({cell for _, cell in pairs})
+        is_empty = all(cell.casefold() in EMPTY for cell in self.cells[other])
+        return (
+            not is_empty
+            and self.titles[other] != self.titles[first]
+            and not (is_renaming and self.cells[first])
+        )
+
+    def refuse_rivals(self, role: str, rivals: list[int]) -> None:
+        """Raise `UsageError` if other columns could have a role as well as the one that has it."""
+        if rivals and self.settings.options.one_reading:
+            titles = some(self.titles[at] for at in (self.places[role], *rivals))
+            raise UsageError(
+                f"several columns could be the {role}s ({titles}); choose one with --set data.{role}=COLUMN"
+            )
 
     def _divides(self, group: int, other: int) -> bool:
         """Whether a column called "group", such as before and after, takes apart the patients of another."""
@@ -249,7 +289,7 @@ class _RoleSearch(Columns):
         is_beside = any(names_prediction(self.titles[one]) for one in others) or (
             self.keys[at] == "label" and "class" in self.keys
         )
-        cells = (cell for one in others if self.keys[one] in CONFIDENCES for cell in self.cells[one])
+        cells = (cell for one in others if self._is_confidence(one) for cell in self.cells[one])
         has_confidence = any(re.match(r"0?[.,]\d*[1-9]|\d\d?[.,]?\d* ?%", cell) for cell in cells)
         is_estimate = {"value", "low", "high"} <= {*self.keys} and self.keys[at] == "value"
         if names_prediction(title) or is_estimate or (has_confidence and not is_beside):
@@ -257,11 +297,35 @@ class _RoleSearch(Columns):
         elif {"annotationid", "annotator"} <= {*self.keys}:
             why = "may have been imported into Label Studio"
         else:
+            self._check_reviews(at)
             return
         raise Unusable(
             f"has a column '{title}' that {why}; name the column that a person has filled or checked with "
             f"--set data.label=COLUMN; {self.listed}"
         )
+
+    def _is_confidence(self, at: int) -> bool:
+        if not self.settings.options.one_reading or "asked" in self.keys:
+            return self.keys[at] in CONFIDENCES
+        return self.keys[at] == "score" or not CONFIDENCES.isdisjoint(
+            [self.keys[at], *words(self.titles[at])]
+        )
+
+    def _check_reviews(self, label: int) -> None:
+        """Refuse a table in which another column marks some labels as rejected, or as a model's."""
+        if not self.settings.options.one_reading or "asked" in self.keys:
+            return
+        for at in self.free():
+            own = set(words(self.titles[at]))
+            marks = _NOT_ACCEPTED if own & _OF_REVIEW else set[str]()
+            if self.keys[at].removeprefix("is") in _ACCEPTED:
+                marks = _NOT_ACCEPTED | _NO
+            if found := [row[at] for row in self.rows if row[label] and _mark(row[at]) in marks]:
+                raise UsageError(
+                    f"its column '{self.titles[at]}' has '{found[0]}' beside a label, which may then be no "
+                    "person's accepted answer; empty these labels, or use all with "
+                    f"--set {quote(f'data.label={self.titles[label]}')}"
+                )
 
     def find_splits(self) -> None:
         # under another heading, "valid" or "test" may be a label
@@ -383,6 +447,7 @@ class _SearchWithNames(_RoleSearch):
         certain, _, count = self._names_files(best)  # its rank changes once it is chosen
         rivals = (at for at in possible if cells[at] != cells[best] and rank(at)[2] >= count > 2)
         if not certain and (rival := next(rivals, None)) is not None:
+            self.refuse_rivals("image", [rival])
             self.notes.append(f"file names are from '{titles[best]}', not '{titles[rival]}' (see data.image)")
 
     def _names_files(self, at: int) -> tuple[bool, bool, int]:

@@ -49,10 +49,10 @@ def short_names(lineages: Mapping[str, tuple[str, ...]]) -> dict[str, str]:
 
 
 def only_field(fields: Sequence[str], named: str | None, usual: Sequence[str]) -> str:
-    """Return the field of the labels: the ``named`` one, the only one, or the first with a ``usual`` name."""
+    """Return the field of the labels: the ``named`` one, the only one, or the one with a ``usual`` name."""
     known = [field for name in usual for field in fields if spelling(field).replace(" ", "") == name]
     chosen = [named] if named else fields if len(fields) == 1 else known
-    if not chosen:
+    if len(chosen) != 1:
         raise UsageError(
             f"has several kinds of labels; choose with --set data.label=NAME: {some(fields, 12)}"
         )
