@@ -491,6 +491,24 @@ def test_a_grid_of_likely_errors_keeps_its_corrections_and_saves_no_marked_image
     assert set(ticks(page)).isdisjoint(grid)
 
 
+def test_the_shares_follow_the_labels_and_their_images_have_no_suggestion(start):
+    labels, page = give(), start("shares")
+    expect(page.locator(".shares tbody tr")).to_contain_text(
+        re.compile(r"all15015(\d+ % \(\d+ to \d+\)){3}$")
+    )
+    page.get_by_role("checkbox", name="stroma").uncheck()
+    expect(page.locator(".shares thead th")).to_have_text(["whole folder", "images", "labels", *KINDS[:2]])
+    page.get_by_role("link", name="Label random images").click()
+    expect(page.get_by_text("Drawn at random from a sample")).to_be_visible()
+    expect(page.locator(".classes .main")).to_have_count(0)
+    answer(page, 1)
+    press(page, UNDO)
+    labels |= answer(page, 1)
+    assert (table(), rows()[-1]["asked"]) == (labels, "directed")
+    visit(page, "Shares")
+    expect(page.locator(".shares tbody tr")).to_contain_text("all15016")
+
+
 def test_a_begun_name_does_not_run_into_the_next_and_a_slow_save_shows_no_old_grid(start):
     labels, page = give(), start()
     labels[shown(page)] = "tumor"

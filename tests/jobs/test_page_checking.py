@@ -1,5 +1,6 @@
 """The page's way to a table with a stated accuracy."""
 
+import os
 from collections import Counter
 from pathlib import Path
 
@@ -113,3 +114,26 @@ def test_an_audit_begins_only_with_all_images_and_all_labels(page):
     fixed = record.audit().table
     assert [fixed.classes[number] for number in fixed.index if number >= 0] == table["class"].tolist()
     assert len(table) == COUNT
+
+
+def test_the_shares_are_those_of_classify_and_direct_the_draws(prepared, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    for file in list(images(range(150)).iterdir()):
+        os.renames(file, Path("data", "uv"[int(file.stem) >= 75], file.name))
+    prepared(Path("data"), "run", workers=0, layout="flat")
+    FILE.write_text("id,label,asked\n" + "".join(f"u/{i}.png,{kind(str(i))},chosen\n" for i in range(60)))
+    page, wanted = open_page("run"), {"without": ["c", "gone"]}
+    assert page.post("directed", json=wanted).json() == []
+    for _ in range(2):
+        page.post("shares", json=wanted)
+        while page.background._advance():
+            pass
+    found = page.post("shares", json=wanted).json()
+    assert (found["ways"], found["by"], found["is_current"]) == (["subfolder", "all"], "subfolder", True)
+    assert found["samples"] == sg.classify("run", labels=FILE, without="c", quiet=True)["shares"]["subfolder"]
+    offers = page.post("directed", json=wanted).json()
+    assert {(one["id"][0], one["asked"], "suggestion" in one) for one in offers} == {("v", "directed", False)}
+    page.post("labels", json=[one | {"label": kind(one["id"])} for one in offers]).raise_for_status()
+    assert [row["asked"] for row in rows_of(FILE)[60:]] == ["directed"] * 4
+    assert not page.post("shares", json=wanted).json()["is_current"]
+    assert page.post("shares", json={"without": ["a", "b"]}).status_code == 422

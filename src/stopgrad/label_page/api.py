@@ -15,7 +15,8 @@ from pydantic import BaseModel, Field
 from starlette.concurrency import run_in_threadpool
 from torch import Tensor
 
-from stopgrad.classifiers.labels import AUDITED, CONFIRMED, Entry
+from stopgrad.classifiers.labels import AUDITED, CONFIRMED, DIRECTED, Entry
+from stopgrad.classifiers.sample_shares import counted_classes
 from stopgrad.data.decoding.decode import UnreadableImage, read_image
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.thumbnails import pixels_at, thumbnail
@@ -23,6 +24,7 @@ from stopgrad.data.tiles._surroundings import surroundings
 from stopgrad.embedding.single import cheap_vector_of, vector_of
 from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying._own_tables import CLASSES
+from stopgrad.jobs.counts import ALL, main_way, samples_of
 from stopgrad.jobs.duplicates.duplicates import groups_of
 from stopgrad.jobs.labelling import offers
 from stopgrad.jobs.labelling.commands import classify_command, out_for, warnings
@@ -30,6 +32,7 @@ from stopgrad.jobs.labelling.editing import Answer, Editor
 from stopgrad.jobs.labelling.figures import assess
 from stopgrad.jobs.labelling.improving import improvement_of
 from stopgrad.jobs.labelling.labelling import Labelling
+from stopgrad.jobs.labelling.sampler import Question
 from stopgrad.jobs.searching import query_reading
 from stopgrad.label_page.background import PAUSE, Background
 from stopgrad.label_page.device_lock import DEVICE
@@ -49,7 +52,7 @@ class Change(BaseModel):
 
     id: str
     label: str = Field("", max_length=1000)
-    asked: Literal["", "chosen", "random", "confirmed", "skipped", "audit"] = ""
+    asked: Literal["", "chosen", "random", "confirmed", "skipped", "audit", "directed"] = ""
     before: str = ""
     stamp: str = ""
     is_typed: bool = True
@@ -61,6 +64,13 @@ class Goal(BaseModel):
     """The share of the table that must be right, as for an `Audit`."""
 
     accuracy: float
+
+
+class Samples(BaseModel):
+    """A `Question` about shares."""
+
+    by: str | None = None
+    without: list[str] = []
 
 
 class Wanted(BaseModel):
@@ -121,7 +131,7 @@ class LabelPage:
             router.add_api_route(f"/{reading.__name__}", reading, dependencies=[in_place])
         editing = (self.labels, self.rename, self.undo, self.redo, self.settle, self.restored)
         working = (self.improve, self.cancel, self.classify, self.retry)
-        checking = (self.goal, self.check)
+        checking = (self.goal, self.check, self.shares, self.directed)
         for posted in (*editing, *working, *checking, self.images, self.grid, self.members, self.search):
             checks = [Depends(self._same_table), *[in_place] * (posted != self.retry)]
             router.add_api_route(f"/{posted.__name__}", posted, methods=["POST"], dependencies=checks)
@@ -229,6 +239,21 @@ class LabelPage:
         asked = AUDITED if name is None else CONFIRMED
         images = _described(work, {row: {"asked": asked} for row in rows})
         return {"stage": stage, "name": name, "images": images}
+
+    def shares(self, wanted: Samples) -> dict[str, Any]:
+        """Return the ``ways`` to divide the folder, and the last estimate for the ``samples`` of one."""
+        work = self.work
+        question, ways = _question(work, wanted)
+        if (last := work.sampler.estimate(question)) is None:
+            return {"ways": ways, "by": question.by}
+        is_current = not last.changes(work.record.read().labels)
+        return {"ways": ways, "by": last.by, "samples": last.samples, "is_current": is_current}
+
+    def directed(self, wanted: Samples) -> list[dict[str, Any]]:
+        """Return a few random images of the samples with the widest intervals."""
+        work = self.work
+        found = work.sampler.offers(_question(work, wanted)[0])
+        return _described(work, {row: {"asked": asked} for row, asked, _ in found})
 
     def members(self, wanted: Reviewed) -> dict[str, Any]:
         """Return images of a class, the likeliest errors first. Nothing is saved."""
@@ -348,7 +373,9 @@ class LabelPage:
         for name in [name for name in edit.stamps if name in row_of][:GRID]:
             answer = edit.entries[name][1] if name in edit.entries else Entry()
             shown[row_of[name]] = {
-                "asked": CONFIRMED if answer.asked == CONFIRMED else offers.asked_as(work, row_of[name]),
+                "asked": answer.asked
+                if answer.asked in (CONFIRMED, DIRECTED)
+                else offers.asked_as(work, row_of[name]),
                 "answer": answer.label,
                 "refuses": edit.refused.get(name),
             }
@@ -395,6 +422,19 @@ def _described(work: Labelling, rows: Mapping[int, dict[str, Any]]) -> list[dict
         for row, more in rows.items()
         if (stamp := work.stamp(row)) and row not in work.pool.unreadable
     ]
+
+
+def _question(work: Labelling, wanted: Samples) -> tuple[Question, list[str]]:
+    """Return what can be asked, and the ways to divide the folder. Classes may have gone since the choice."""
+    known, pool = work.record.read(), work.pool
+    without = tuple(name for name in wanted.without if name in known.labels.classes)
+    if without:
+        counted_classes(known.labels.classes, without)
+    if not work.is_complete:
+        return Question(None, without), []
+    inside = known.take(pool.rows)
+    ways = [*samples_of(work.collection(pool), inside.group_names, inside.batches), ALL]
+    return Question(wanted.by if wanted.by in ways else main_way(ways), without), ways
 
 
 def _named(work: Labelling, ids: list[str]) -> list[dict[str, Any]]:

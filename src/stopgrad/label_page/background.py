@@ -31,6 +31,7 @@ from stopgrad.jobs.labelling.checks import Forecast
 from stopgrad.jobs.labelling.commands import out_for
 from stopgrad.jobs.labelling.improving import compared, discard, finetuning, improvement_of, refitting
 from stopgrad.jobs.labelling.labelling import Labelling
+from stopgrad.jobs.labelling.sampler import Estimate, Question
 from stopgrad.jobs.tables import check_result
 from stopgrad.label_page.device_lock import DEVICE
 from stopgrad.label_page.process import Job, Step, reason_of
@@ -48,7 +49,7 @@ PAUSE = 0.5
 POOLING = 0.08
 """Largest share of a long pass that is spent on finding the neighbours in the growing pool."""
 ADAPTING, EMBEDDING, IMPROVING = "Adapting the encoder", "Embedding the images", "Improving the encoder"
-FITTING = "Finding the likely errors"
+FITTING, ESTIMATING = "Finding the likely errors", "Estimating the shares"
 Result = TypeVar("Result")
 
 
@@ -186,6 +187,8 @@ class Background:
             self._write_classes()
         elif self.work.checker.is_due and self.work.is_complete and _known(self.work) is not None:
             self._forecast()
+        elif (question := self.work.sampler.due) and self.work.is_complete and _known(self.work) is not None:
+            self._estimate(question)
         else:
             return self._embed()
         return True
@@ -313,6 +316,15 @@ class Background:
             _ = work.record.audit_files.hashes  # or the request that begins the audit would wait for them
             work.checker.forecast = self._on_all_images(FITTING, Forecast.of) or work.checker.forecast
         work.checker.is_due = False
+        self._version += 1
+
+    def _estimate(self, question: Question) -> None:
+        sampler, self._task, self._step = self.work.sampler, ESTIMATING, None
+        sampler.due = None
+        if (estimate := self._on_all_images(ESTIMATING, partial(Estimate.of, question))) is not None:
+            sampler.estimates[question] = estimate
+        if sampler.due == question:  # the page asks again
+            sampler.due = None
         self._version += 1
 
     def _on_all_images(self, title: str, call: Callable[[ImageSource, Record], Result]) -> Result | None:

@@ -25,6 +25,7 @@ from stopgrad.jobs.labelling._new_run import NewRun
 from stopgrad.jobs.labelling._pool import FIRST, Pool, Supply, Task
 from stopgrad.jobs.labelling._watch import FolderWatch
 from stopgrad.jobs.labelling.checker import Checker
+from stopgrad.jobs.labelling.sampler import Sampler
 from stopgrad.labels.objects.arrays import LabelsLike
 from stopgrad.labels.record.known import KnownLabels
 from stopgrad.labels.record.record import Record
@@ -39,6 +40,7 @@ class Labelling:
         supply: computes the vectors.
         pool: the vectors so far. It is replaced as more are computed.
         checker: leads to a table with a stated accuracy.
+        sampler: keeps the shares in each sample.
         watch: tells when the images have to be found again.
     """
 
@@ -46,7 +48,7 @@ class Labelling:
         self.inputs, self.record, self.encoder = inputs, record, encoder
         record.read()  # a wrong table is reported before any long work
         record.audit()
-        self.checker = Checker(record)
+        self.checker, self.sampler = Checker(record), Sampler(record)
         images = folder_of(record.settings)
         self.watch = FolderWatch(
             images if isinstance(images, Path) else None, [self.folder, record.path.parent]

@@ -74,7 +74,7 @@ def members(work: Labelling, name: str, predicted: bool) -> list[Member]:
     doubt, instead = preview.doubts(pool, known, matrix)
     # Hints would bring the labels that test the classifier closer to it, and so raise its accuracy.
     is_test = RandomSample.of(labels, known.lots, known.later).labelled
-    is_test[work.checker.drawn()] = True
+    is_test |= labels.blind
     doubt[is_test] = instead[is_test] = -1
     names = (*labels.classes, None)
     members.sort(key=lambda member: -doubt[member.row])

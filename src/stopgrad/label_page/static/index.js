@@ -8,6 +8,7 @@ import { Progress } from "./progress.js";
 import { Questions } from "./questions.js";
 import { Review } from "./review.js";
 import { Duplicates, Search } from "./similar.js";
+import { Shares } from "./shares.js";
 import { Single } from "./single.js";
 import { Statement } from "./statement.js";
 import { store } from "./store.js";
@@ -17,6 +18,7 @@ const VIEWS = [
   ["", "One by one", Single],
   ["grid", "Many at once", Grid],
   ["check", "Check", Check],
+  ["shares", "Shares", Shares],
   ["review", "Review", Review],
   ["search", "Search", Search],
   ["duplicates", "Duplicates", Duplicates],

@@ -2,6 +2,7 @@
 import { make } from "../page.js";
 import { Answers } from "./answers.js";
 import { button, counted, enlarge, labelLink, loaded, picture, redraw, tile } from "./elements.js";
+import { question } from "./shares.js";
 import { store } from "./store.js";
 import { Sight, View } from "./view.js";
 
@@ -10,6 +11,7 @@ const AHEAD = 6; // pictures that are loaded before their turn
 const WHY = {
   chosen: "Chosen because its label helps with many others.",
   random: "Drawn at random, so there is no suggestion.",
+  directed: "Drawn at random from a sample whose shares are uncertain, so there is no suggestion.",
   audit: "Drawn at random for the audit, so there is no suggestion.",
 };
 
@@ -24,7 +26,9 @@ export class Single extends View {
     this.stage = make("div", { className: "stage" });
     this.recent = make("div", { className: "tiles recent" });
     this.random = make("input", { type: "checkbox", checked: query.has("random") });
-    this.random.onchange = () => this.restart({ random: this.random.checked });
+    this.directed = make("input", { type: "checkbox", checked: query.has("directed") });
+    this.random.onchange = () => this.restart({ random: this.random.checked, directed: false });
+    this.directed.onchange = () => this.restart({ directed: this.directed.checked, random: false });
     this.skipped = button("", "", () => this.restart({ skipped: !this.query.has("skipped") }));
     const tools = make(
       "div", { className: "buttons" }, button("Skip", "ArrowRight", () => this.answers.choose("")),
@@ -33,12 +37,18 @@ export class Single extends View {
     const answers = make(
       "div", { className: "answers" }, this.answers.form, this.answers.buttons, tools,
       make("label", { className: "note" }, this.random, " Only random images, to measure the accuracy"),
+      make("label", { className: "note" }, this.directed, " Random images of the samples with the least certain shares"),
     );
     this.element.append(make("div", { className: "single" }, this.stage, answers), this.recent);
   }
 
+  get isDirected() {
+    return this.query.has("directed") && !this.query.has("skipped");
+  }
+
   restart(changes) {
     this.remember(changes);
+    for (const box of ["random", "directed"]) this[box].checked = this.query.has(box);
     this.queue = [];
     this.load();
   }
@@ -52,7 +62,8 @@ export class Single extends View {
     let { queue } = this;
     if (!this.isQueueCurrent) queue = (await store.current(queue)).filter(({ label }) => !label);
     const wanted = { only_random: this.query.has("random"), skipped: this.query.has("skipped") };
-    return await this.readable(queue) ?? this.readable(await store.get("next", wanted));
+    const next = () => (this.isDirected ? store.post("directed", question()) : store.get("next", wanted));
+    return await this.readable(queue) ?? this.readable(await next());
   }
 
   async readable(queue) {
@@ -99,7 +110,7 @@ export class Single extends View {
     const { classes, tiled, skipped } = store.state, [now] = this.queue, isOfSkipped = this.query.has("skipped");
     if (!this.isLoading) {
       const left = `No ${isOfSkipped ? "skipped " : this.query.has("random") ? "random " : ""}image is left to label`;
-      const heading = now ? (tiled ? "What is in the frame?" : "What is this?") : store.state.fault ? "Waiting" : left;
+      const heading = now ? (tiled ? "What is in the frame?" : "What is this?") : store.state.fault || this.isDirected ? "Waiting" : left;
       redraw(this.heading, heading, () => [heading]);
       redraw(this.about, this.advice(now), () => [this.advice(now)]);
     }
@@ -113,6 +124,7 @@ export class Single extends View {
 
   advice(now) {
     if (store.state.fault) return "The page goes on by itself once this is mended.";
+    if (!now && this.isDirected) return "These images come once the shares are estimated, which needs two classes and all vectors. If none comes, none is left.";
     if (!now && this.query.has("random")) return "Untick “Only random images” to go on with the others.";
     if (!now) return store.state.complete ? "" : "More may come when the work in the background is done.";
     if (!store.classes.length) return "Type the name of its class and press Enter. After that, the class has a key.";

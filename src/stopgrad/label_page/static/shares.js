@@ -1,0 +1,78 @@
+// The share of each class in each sample, with its interval.
+import { make, ROOT } from "../page.js";
+import { number, redraw } from "./elements.js";
+import { store } from "./store.js";
+import { View } from "./view.js";
+
+const ROWS = 200; // of more samples, those with the widest intervals are shown
+const WAYS = { all: "whole folder" };
+
+/** What the shares are of, as it was last chosen in this tab. The random draws follow it. */
+export const question = () => store.kept("shares") ?? { by: null, without: [] };
+
+const widest = ({ classes }) => Math.max(0, ...Object.values(classes).map(({ low, high }) => high - low));
+
+function cell(figures) {
+  if (!figures) return make("td");
+  const { share, low, high } = figures, bar = make("span", { className: "interval" });
+  for (const [name, value] of Object.entries(figures)) bar.style.setProperty(`--${name}`, `${100 * value}%`);
+  const ends = [Math.floor(100 * low + 1e-6), Math.ceil(100 * high - 1e-6)].join(" to ");
+  return make("td", {}, `${Math.round(100 * share)} % `, make("span", { className: "note", textContent: `(${ends})` }), bar);
+}
+
+function tableOf({ by, samples }) {
+  const all = Object.entries(samples), classes = store.classes.filter((name) => all.some(([, one]) => Object.hasOwn(one.classes, name)));
+  if (all.length > ROWS) all.sort(([, a], [, b]) => widest(b) - widest(a));
+  const head = [WAYS[by] ?? by, "images", "labels", ...classes].map((textContent) => make("th", { textContent }));
+  const rows = all.slice(0, ROWS).map(([name, one]) => make(
+    "tr", {}, make("th", { scope: "row", textContent: name || (by === "all" ? "all" : "(none)") }),
+    ...[one.images, one.labels].map((count) => make("td", { textContent: number(count) })), ...classes.map((own) => cell(one.classes[own])),
+  ));
+  const more = all.length > ROWS ? [make("caption", { textContent: `The ${ROWS} least certain of ${number(all.length)} samples` })] : [];
+  return make("table", {}, ...more, make("thead", {}, make("tr", {}, ...head)), make("tbody", {}, ...rows));
+}
+
+export class Shares extends View {
+  constructor(query) {
+    super(query);
+    this.heading.textContent = "Shares of the classes";
+    this.by = make("select");
+    this.counted = make("span", { className: "buttons" });
+    this.table = make("div", { className: "wide shares", tabIndex: 0 });
+    const narrow = make("a", { href: `${ROOT}label?directed=true`, textContent: "Label random images of the least certain samples" });
+    this.choices = make(
+      "div", { onchange: () => this.choose() }, make("div", { className: "buttons" }, make("label", {}, "For each ", this.by), narrow), this.counted,
+    );
+    this.element.append(this.choices, this.table);
+  }
+
+  choose() {
+    const without = [...this.counted.querySelectorAll("input:not(:checked)")].map(({ value }) => value);
+    store.keep("shares", { by: this.by.value || null, without });
+    store.error = "";
+    this.load();
+  }
+
+  fetch() {
+    return store.post("shares", question());
+  }
+
+  show(found) {
+    this.shown = found;
+    if (found?.ways) redraw(this.by, found.ways, () => found.ways.map((way) => new Option(WAYS[way] ?? way, way)));
+    if (found?.by) this.by.value = found.by;
+    redraw(this.table, [found?.by, found?.samples ?? null], () => (found?.samples ? [tableOf(found)] : []));
+  }
+
+  draw() {
+    const { without } = question();
+    let about = "Each share has a 95 % interval, which includes the classifier's errors.";
+    if (!this.shown?.is_current) about = store.state.complete ? "The shares are being estimated …" : "They are estimated once all images have a vector.";
+    if (store.classes.length < 2) about = "First label images of two classes.";
+    redraw(this.about, about, () => [about]);
+    this.choices.hidden = store.classes.length < 2;
+    redraw(this.counted, store.classes, () => ["Among", ...store.classes.map((name) => make(
+      "label", {}, make("input", { type: "checkbox", value: name, checked: !without.includes(name) }), ` ${name}`,
+    ))]);
+  }
+}
