@@ -99,7 +99,7 @@ def test_the_report_shows_the_true_neighbours_of_both_networks(shape, tiny, tmp_
     if shape[0] == shape[1]:  # the encoder has computed the frozen vectors already
         monkeypatch.delattr("stopgrad.adaptation.comparison._with_frozen")
     folder = written(tmp_path / "images", 32, shape, np.s_[:])
-    summary = sg.adapt(folder, tmp_path / "run", quiet=True, **tiny)
+    summary = sg.adapt(folder, tmp_path / "run", precision="fp32", quiet=True, **tiny)
     run, files = Run(tmp_path / "run"), sorted(folder.iterdir())
     assert run.settings["images"] == 32 - summary["read"]["splits"]["test"]
     assert summary["adapted"]["encoder"].endswith("@64:2,1,2,1[out]")

@@ -50,6 +50,7 @@ def test_the_default_networks_make_an_encoder_that_its_name_builds_again(connect
     images = (15 * load_digits().images[:8]).astype("uint8")
     sizes = dict(zip([*DEFAULTS, "patches"], (28, 64, 32), strict=True))
     given = AdaptSettings(data=as_data(images), published_size=0, images=len(images), views=1, ignore=())
+    given = given.but(precision="fp32")
     inputs = AdaptInputs.open(given, launch(given))
     inputs.download()
     assert [one.settings.weights for one in inputs.found] == list(sizes)

@@ -33,7 +33,8 @@ def run(stripes, sources, tmp_path_factory, quick_runs):
     out = tmp_path_factory.mktemp("runs") / "first: run"
     with pytest.MonkeyPatch.context() as patch:
         take(patch, *STEPS)
-        sg.adapt(stripes, out, sources=sources, ignore="colour", choose_by="rule", views=2, quiet=True)
+        settings = {"ignore": "colour", "choose_by": "rule", "views": 2, "precision": "fp32"}
+        sg.adapt(stripes, out, sources=sources, quiet=True, **settings)
     sg.embed(out, out / "vectors.npz", stripes, quiet=True)
     return out
 

@@ -29,7 +29,7 @@ from .conftest import opened, settings_of
 from .savings import take
 from .tiny_networks import publish
 
-SMALL = {"width": 12, "ignore": "none", "brief": True}
+SMALL = {"width": 12, "ignore": "none", "brief": True, "precision": "fp32"}  # as `load_encoder` computes
 
 
 @pytest.fixture(scope="module", autouse=True)

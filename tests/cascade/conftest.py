@@ -50,7 +50,7 @@ def adapted_to_waves(waves, tmp_path_factory):
     folder = tmp_path_factory.mktemp("cheap")
     torch.manual_seed(0)
     sources = [publish("test_resnet", folder, 32, num_classes=0) | {"size": 32}]
-    small = {"images": 50, "views": 1, "width": 6, "ignore": "none", "focus": "none"}
+    small = {"images": 50, "views": 1, "width": 6, "ignore": "none", "focus": "none", "precision": "fp32"}
     with pytest.MonkeyPatch.context() as patch:
         save_time(patch)
         sg.adapt(waves, folder / "run", sources=sources, quiet=True, **small)

@@ -38,7 +38,8 @@ def compare(
     ``views`` are the encoder's vectors of `Prepared.two_views` if there are no labels, and else None.
     """
     dataset, settings, passes = features.dataset, features.settings.evaluation, features.passes
-    frozen = published.frozen(dataset.channels)
+    # the rival gets the same precision and kernels
+    frozen = published.frozen(dataset.channels)._replace(precision=features.sources[0].precision)
     if not _ran_as_published(features, frozen):
         train, test = _with_frozen(features, frozen, (train, test), seconds)
     _save_neighbours(features, (test, train), folder)

@@ -18,22 +18,24 @@ from stopgrad.adaptation.overhead import measure_overhead
 from stopgrad.adaptation.plan import HALF, Plan
 from stopgrad.adaptation.rule import Traits
 from stopgrad.adaptation.sources import (
+    MOST_ROUNDING,
     PATCH_IMAGES,
     FoundSource,
     find_sources,
     fit_patches,
     judge_of,
     look,
+    rounding,
     small_images,
 )
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.config.auto import AMPLE, work_in
-from stopgrad.config.machine import describe_device, speed
+from stopgrad.config.machine import describe_device, frozen_precision, speed
 from stopgrad.data.sources import Dataset, load_dataset
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.passes import Passes, viewed, whole
 from stopgrad.labels.batches import no_batches
-from stopgrad.networks.adapted import NO_MARGINS, OUTPUT, Joined, Source
+from stopgrad.networks.adapted import NO_MARGINS, OUTPUT, Joined, Source, set_precision
 from stopgrad.networks.hub import locate
 from stopgrad.runs.fabric import Fabric
 from stopgrad.runs.processes import found_once, on_first
@@ -90,6 +92,10 @@ class AdaptInputs:
                 focus = find_focus(data.train, given.resize)
                 if any(focus) and self._contradicted(["focus"], given.but(focus=focus)):
                     focus = NO_BORDER
+            if given.precision == "auto" and self._is_too_coarse():
+                given, self.given = given.but(precision="fp32"), self.given.but(precision="fp32")
+                for source in self._loaded.values():
+                    self._ready(source)
             paces = [self._pace(number) for number in range(len(self.found))]
             pool = pool_of(data, given)
             overhead = measure_overhead(data, list(self._loaded.values()), self.fabric)
@@ -124,7 +130,7 @@ class AdaptInputs:
         Raises:
             UsageError: if the cache was made from other images or other weights.
         """
-        framing = Framing.of(settings)
+        framing, self.given = Framing.of(settings), self.given.but(precision=settings.precision)
         traits = Traits(*cache.once("traits", lambda: tuple(self.traits(framing))))
         sources = [self._source(number, one.size or 0) for number, one in enumerate(settings.sources)]
         digest = hashlib.sha256()
@@ -175,7 +181,21 @@ class AdaptInputs:
         source.name = source.name._replace(
             layers=(OUTPUT,), margins=margins if usual and not framed else NO_MARGINS
         )
+        return self._ready(source)
+
+    def _ready(self, source: Source) -> Source:
+        """Put a source on the device, in the precision of the run."""
+        set_precision(source, frozen_precision(self.given.precision, self.fabric.device))
         return source.to(self.fabric.device)
+
+    def _is_too_coarse(self) -> bool:
+        """Whether a network would compute in bfloat16, and lose much of what tells these images apart."""
+        here = [n for n, one in enumerate(self.found) if one.download is None or one.download.done]
+        return any(
+            source.precision == "bf16"
+            and rounding(source, self.dataset.train, self.passes, self.given.resize) > MOST_ROUNDING
+            for source in map(self._at_half, here)
+        )
 
     def _pace(self, number: int) -> tuple[float, float]:
         source = self._at_half(number)
@@ -203,7 +223,7 @@ class AdaptInputs:
                 if not or_published:
                     raise
                 return self._source(number, one.published.size)
-            self._loaded[number] = source.to(self.fabric.device)
+            self._loaded[number] = self._ready(source)
         return self._loaded[number]
 
     def _fitted_patches(self, source: Source, framing: Framing) -> dict[str, Tensor]:

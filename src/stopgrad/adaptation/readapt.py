@@ -66,4 +66,4 @@ def adapt_without(
         if shown.visible:
             shown.note(f"adapting again: {in_words(dropped)}")
     shutil.rmtree(folder.path, ignore_errors=True)
-    pipeline.run(settings, folder, seconds, temporary=True, fabric=make_fabric(device, settings.precision))
+    pipeline.run(settings, folder, seconds, temporary=True, fabric=make_fabric(device, "fp32"))

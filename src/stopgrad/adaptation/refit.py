@@ -96,7 +96,7 @@ def run(
     parent, dropped = loaded.folder.path, wrong_guesses(loaded, [late.examples()])
     if dropped:
         adapt_without(dropped, loaded, data, again := RunFolder(unfinished / "readapted"))
-        loaded = load_run(again.path, loaded.embedder.device.type, "fp32")
+        loaded = load_run(again.path, loaded.embedder.device.type, "auto")
     prefix = f".{out.resolve().name}-refit-"
     for killed in out.resolve().parent.glob(glob.escape(prefix) + "[0-9a-f]" * 12):
         shutil.rmtree(killed, ignore_errors=True)

@@ -9,6 +9,7 @@ from torch import Tensor, nn
 
 from stopgrad._utils.paths import local_input
 from stopgrad._utils.progress import warn
+from stopgrad._utils.resize import Resize
 from stopgrad.adaptation import rule
 from stopgrad.adaptation.framing import LOOKED_AT, MIDDLE, Framing
 from stopgrad.config.adapt import SourceSettings
@@ -17,10 +18,10 @@ from stopgrad.data.arrangement import agreement, alignment
 from stopgrad.data.sample import ViewSample
 from stopgrad.data.sources import Part, for_channels
 from stopgrad.errors import UsageError
-from stopgrad.evaluation.passes import Passes, drawn, read
+from stopgrad.evaluation.passes import Passes, drawn, read, whole
 from stopgrad.evaluation.published import USUAL_SIZE, Published
 from stopgrad.networks._unset import unset_encoder
-from stopgrad.networks.adapted import ADAPTED, OUTPUT, Joined, Source, SourceName
+from stopgrad.networks.adapted import ADAPTED, OUTPUT, Joined, Source, SourceName, set_precision
 from stopgrad.networks.encoders import Encoder, EncoderSettings, build_encoder, patch_size
 from stopgrad.networks.hub import HUB, Download, Unreachable, about
 from stopgrad.networks.patches import PATCHES, PatchEncoder
@@ -29,6 +30,8 @@ from stopgrad.starting_weights import guessed_normalisation, lacks_normalisation
 
 DEFAULTS = {"hf:facebook/dinov2-small": "apache-2.0", "hf:timm/resnet18.a1_in1k": "apache-2.0"}
 """The default networks, and the licences on their model cards. The patch features are added to them."""
+MOST_ROUNDING, ROUNDED_IMAGES = 0.2, 8
+"""Largest `rounding` with which bfloat16 is used, and the number of images on which it is measured."""
 PATCH_IMAGES = 64
 """Side in pixels of the images for the patch features."""
 
@@ -177,6 +180,18 @@ def look(
     variety = 0.0 if source.family == "patches" else rule.variety(vectors[:, 0])
     flip, rotation = (agreement(maps[:, 0] - maps[:, changed]) for changed in (1, 2))
     return rule.Traits(variety, alignment(images), flip, rotation, framing.side_in(part))
+
+
+def rounding(source: Source, part: Part, passes: Passes, resize: Resize) -> float:
+    """Return how far bfloat16 moves a layer's features on average, as a share of their spread over images."""
+    size, own, rows, made = source.name.size, source.precision, drawn(part, ROUNDED_IMAGES), []
+    for precision in ("fp32", "bf16"):
+        set_precision(source, precision)
+        made.append(passes(Joined([source]).of_window, part, rows, size, whole(size, resize))[:, 0])
+    set_precision(source, own)
+    exact, rounded = (features.split(source.widths(), dim=1) for features in made)
+    shares = [(a - b).norm() / (a - a.mean(0)).norm() for a, b in zip(exact, rounded, strict=True)]
+    return float(torch.stack(shares).nan_to_num(0.0).mean())
 
 
 def _normalise(source: Source, mean: Tensor, std: Tensor) -> None:

@@ -31,9 +31,9 @@ def embed(
     ] = "h",
     device: Device = "auto",
     precision: Annotated[
-        Literal["fp32", "bf16"],
-        typer.Option(help="Number format. bf16 is faster on some machines, but less exact."),
-    ] = "fp32",
+        Literal["auto", "fp32", "bf16"],
+        typer.Option(help="Number format. bf16 is faster on some machines, but less exact. auto: the run's."),
+    ] = "auto",
     as_json: Json = False,
     labels: Labels = None,
     sets: DataSets = None,

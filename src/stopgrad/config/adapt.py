@@ -36,7 +36,6 @@ class SourceSettings(Frozen):
 class AdaptSettings(StoredSettings):
     """All settings of `stopgrad adapt`. Those that are null are chosen for the images and the time."""
 
-    precision: ClassVar[str] = "fp32"
     evaluation: ClassVar[EvaluationSettings] = EvaluationSettings(labelled=10_000, raw=False)
 
     method: Literal["adapt"] = "adapt"
@@ -86,6 +85,9 @@ class AdaptSettings(StoredSettings):
     """Seed of all random numbers."""
     device: Device = "auto"
     """Device to compute on. auto uses a GPU if there is one."""
+    precision: Literal["auto", "fp32", "bf16"] = "auto"
+    """Number format of the pretrained networks, now and whenever the run is used. auto: bf16 on each CPU that
+    computes fast with it, else fp32; it becomes fp32 if bf16 is too coarse for the images."""
     brief: bool = False
     """Do not compare the encoder with the frozen network, and without labels measure it on few images."""
     keep_features: bool = False

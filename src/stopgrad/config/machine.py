@@ -37,8 +37,21 @@ def inspect_machine(device: str) -> Machine:
     if device == "cuda":
         bf16 = torch.cuda.is_available() and torch.cuda.is_bf16_supported(including_emulation=False)
     else:
-        bf16 = device == "cpu" and bool(torch.cpu._is_avx512_bf16_supported())
+        # oneDNN computes it, and may be limited to fewer instructions than the processor has
+        bf16 = device == "cpu" and torch.cpu._is_avx512_bf16_supported() and _onednn_has_bf16()
     return Machine(device, bf16, torch.get_num_threads())
+
+
+def _onednn_has_bf16() -> bool:
+    return bool(torch.backends.mkldnn.is_available() and torch.ops.mkldnn._is_mkldnn_bf16_supported())
+
+
+def frozen_precision(name: str, device: torch.device) -> str:
+    """Return the precision of an adapted encoder's networks.
+
+    "auto" is float32 on a GPU, whose kernels depend on the batch: bfloat16 would give copies other vectors.
+    """
+    return "fp32" if name == "auto" and device.type != "cpu" else resolve_precision(name, device.type)
 
 
 def resolve_precision(

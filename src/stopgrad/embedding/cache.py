@@ -40,7 +40,7 @@ class Options(NamedTuple):
     """What changes a vector besides the encoder, as the arguments of `embed`."""
 
     layer: Layer = "h"
-    precision: str = "fp32"
+    precision: str = "auto"
     fast: bool = False
 
 

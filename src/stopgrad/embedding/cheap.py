@@ -37,6 +37,8 @@ SHALLOW = ("1a1", "1c1", "2a1", "2c1", "2c2", "2c4")
 LAYERS = (*SHALLOW, "3a1", "3c1", "3c2", "3a3")
 """The layers of two stages of the network, and of three."""
 BATCH = 32
+ROUNDING = 0.06
+"""Share of the vectors' spread by which those of one image may differ, between float32 and bfloat16."""
 
 
 class CheapHead(NamedTuple):
@@ -180,6 +182,6 @@ def held_out_vectors(head: CheapHead, cheap: Tensor) -> tuple[Tensor, NDArray[np
     """
     rows = nearest(head.fitted - head.bias, cheap - head.bias, 1)[1][:, 0]
     spread = (head.fitted - head.bias).norm(dim=1).mean()
-    found = (cheap[rows] - head.fitted).norm(dim=1) <= 0.01 * spread
+    found = (cheap[rows] - head.fitted).norm(dim=1) <= ROUNDING * spread
     rows, first = map(torch.from_numpy, np.unique(rows[found].numpy(), return_index=True))  # of copies
     return cheap.index_copy(0, rows, head.held_out[found][first]), np.isin(np.arange(len(cheap)), rows)

@@ -31,9 +31,12 @@ NO_CONTENT = 0
 
 
 def fingerprint(
-    loaded: LoadedRun, part: Part, layer: Layer = "h", precision: str = "fp32", fast: bool = False
+    loaded: LoadedRun, part: Part, layer: Layer = "h", precision: str = "auto", fast: bool = False
 ) -> bytes:
-    """Return a hash of all that turns an image into a vector: decoding, resizing, network and options."""
+    """Return a hash of all that turns an image into a vector: decoding, resizing, network and options.
+
+    What "auto" means on this machine is left out, so that a run keeps its vectors when it moves.
+    """
     model, embedder, facts = loaded.learner or loaded.encoder, loaded.embedder, loaded.facts
     if part.images is None:
         reading = DataSettings().read_as(part.reading).reading  # a run leaves open what embed spells out
@@ -43,7 +46,7 @@ def fingerprint(
     modules = [type(module).__name__ for module in model.modules()]
     if loaded.learner is None:  # as release 0.3 named them, whose saved vectors stay valid
         modules = ["SolvedLearner", *modules, "Identity", "Identity"]
-    network, options = (loaded.encoder.settings, modules), (layer, precision, fast)
+    network, options = (loaded.encoder.settings, modules), (layer, _precision_name(loaded, precision), fast)
     preparing = (decoding, embedder.size, embedder.resize, facts.mean, facts.std)
     digest = hashlib.sha256(repr((COMPUTATION, *preparing, network, options)).encode())
     if loaded.encoder.settings.name.startswith(MODULE):  # its code may have changed, so its output counts
@@ -54,6 +57,13 @@ def fingerprint(
     for weights in (*model.parameters(), *model.buffers()):
         digest.update(weights.detach().cpu().contiguous().flatten().view(torch.uint8).numpy().data)
     return digest.digest()
+
+
+def _precision_name(loaded: LoadedRun, asked: str) -> str:
+    """Return "fp32" for the run's usual vectors, as all releases have, and another name for any others."""
+    if asked in ("auto", loaded.usual_precision):
+        return "fp32"
+    return "only fp32" if asked == "fp32" else asked
 
 
 def keys_of(part: Part, how: bytes) -> Ints:

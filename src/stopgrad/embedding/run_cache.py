@@ -25,6 +25,8 @@ log = logging.getLogger(__name__)
 
 CHECKED, TOLERANCE = 4, 1e-3
 """Number of vectors that are computed again as a check, and by which share of its length each may differ."""
+HALF_TOLERANCE = 0.1
+"""The same share if bfloat16 may have computed one of the two, perhaps before the run moved."""
 
 
 def keep_vectors(
@@ -43,7 +45,7 @@ def keep_vectors(
     """
     shutil.rmtree(folder.known_vectors, ignore_errors=True)
     with torch.random.fork_rng(devices=[]):  # building a network draws random weights
-        loaded = load_run(folder.path, device, "fp32")
+        loaded = load_run(folder.path, device, "auto")
     count, how = 0, None
     try:
         for part, vectors in batches:
@@ -109,6 +111,7 @@ def _is_unchanged(part: Part, i: int, since: float) -> bool:
 
 def _agree(loaded: LoadedRun, part: Part, vectors: Tensor) -> bool:
     own = loaded.embedder.outputs(loaded.encoder, part)
+    tolerance = TOLERANCE if loaded.usual_precision == "fp32" else HALF_TOLERANCE
     return own.shape == vectors.shape and bool(
-        ((own - vectors).norm(dim=1) <= TOLERANCE * own.norm(dim=1)).all()
+        ((own - vectors).norm(dim=1) <= tolerance * own.norm(dim=1)).all()
     )

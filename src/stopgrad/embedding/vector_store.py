@@ -71,7 +71,9 @@ class _Index:
         count = self.starts[sum(piece.has_vectors for piece in self.pieces)]
         keys, contents = self.records["key"], self.records["content"]
         vectors = _Sorted(contents, np.flatnonzero(contents[:count] != NO_CONTENT))
-        self.vector_at = np.concatenate([np.arange(count), vectors.find(contents[count:])])
+        self.vector_at = vectors.find(contents)  # so copies share a vector, however each was rounded
+        without_content = np.flatnonzero(self.vector_at[:count] < 0)
+        self.vector_at[without_content] = without_content
         usable = np.flatnonzero(self.vector_at >= 0)
         self.by_key = _Sorted(keys, usable)
         usable = usable[np.argsort(keys[usable] == NO_KEY, kind="stable")]  # a checked record is found first

@@ -35,6 +35,7 @@ from stopgrad.networks.encoders import (
     build_encoder,
     with_stem,
 )
+from stopgrad.networks.kernels import fast_kernels
 from stopgrad.networks.timm_names import arguments_of
 from stopgrad.networks.weights import PRETRAINED
 from stopgrad.starting_weights import lacks_normalisation, read_into
@@ -102,11 +103,15 @@ def published_start(settings: RunSettings) -> Published | None:
 
 
 class Prepared(NamedTuple):
-    """An encoder with the mean and the standard deviation by which its images are normalised."""
+    """An encoder with the mean and the standard deviation by which its images are normalised.
+
+    ``precision`` is as for `fast_kernels`.
+    """
 
     encoder: Encoder
     mean: Sequence[float]
     std: Sequence[float]
+    precision: str | None = None
 
     @property
     def size(self) -> int:
@@ -123,7 +128,14 @@ class Prepared(NamedTuple):
         encoder = self.encoder.eval().to(device)
         statistics = [for_channels(tuple(values), encoder.channels) for values in (self.mean, self.std)]
         mean, std = torch.tensor(statistics, device=device)[..., None, None]
-        return lambda x: encoder(((x.mean(1, keepdim=True) if encoder.channels == 1 else x) - mean) / std)
+
+        def vectors(x: Tensor) -> Tensor:
+            x = ((x.mean(1, keepdim=True) if encoder.channels == 1 else x) - mean) / std
+            with fast_kernels(self.precision, device):
+                made: Tensor = encoder(x)
+            return made
+
+        return vectors
 
     def two_views(self, passes: Passes, dataset: Dataset, count: int) -> tuple[Tensor, ...]:
         """Return the vectors (N, D) of two views of test images. All encoders get the same views."""

@@ -23,7 +23,7 @@ from stopgrad.exports.encoder import PretrainedEncoder, Transform, read_encoder
 from stopgrad.exports.examples import WITH_STOPGRAD, Example, example_for
 from stopgrad.exports.models import WRITERS
 from stopgrad.exports.raw_input import RawInput
-from stopgrad.networks.adapted import ADAPTED
+from stopgrad.networks.adapted import ADAPTED, set_precision
 from stopgrad.networks.encoders import (
     Encoder,
 )
@@ -124,6 +124,7 @@ def _with_transform(encoder: Encoder, info: Mapping[str, Any]) -> PretrainedEnco
             )
     mean, std = (tuple(float(value) for value in info[key]) for key in ("mean", "std"))
     encoder = copy.deepcopy(encoder).to(device="cpu", dtype=torch.float32).requires_grad_(False)
+    set_precision(encoder, None)
     transform = Transform(
         encoder.image_size, mean, std, encoder.settings.resize, info.get("reading", Reading())
     )

@@ -254,7 +254,7 @@ class Adapter(TransformerMixin, BaseEstimator):
 
     def _take(self, folder: RunFolder, name: str | Path | None) -> None:
         device = self.device or "auto"
-        loaded = load_run(folder.path, device, "fp32")
+        loaded = load_run(folder.path, device, "auto")
         self._run, self._network = PackedRun.read(folder), (device, loaded)
         self.summary_ = {**Run(folder.path).summary, "run": None if name is None else str(name)}
         self.width_ = loaded.encoder.width
@@ -263,7 +263,7 @@ class Adapter(TransformerMixin, BaseEstimator):
         device = self.device or "auto"
         if self._network is None or self._network[0] != device:
             with self._run.unpacked() as folder:
-                self._network = device, load_run(folder.path, device, "fp32")
+                self._network = device, load_run(folder.path, device, "auto")
         return self._network[1]
 
     def _embed(self, images: ImagesLike, strict: bool) -> Embedding:

@@ -8,7 +8,7 @@ from torch import nn
 
 from stopgrad._utils.paths import check_name
 from stopgrad._utils.progress import display
-from stopgrad.config.auto import Precision
+from stopgrad.config.flags import Precision
 from stopgrad.data.files.storage import Place, place_of
 from stopgrad.data.sources import listed_once
 from stopgrad.data.sources.objects import is_object
@@ -35,7 +35,7 @@ def embed(
     part: PartName | None = None,
     layer: Layer = "h",
     device: str = "auto",
-    precision: Precision = "fp32",
+    precision: Precision = "auto",
     quiet: bool = False,
     fast: bool = False,
     distributed: bool = False,
@@ -59,6 +59,7 @@ def embed(
         layer: "h" for the encoder's features, "z" for the projections.
         device: "auto", "cpu", "cuda" or "mps".
         precision: "fp32", or "bf16", which is faster on some machines but keeps only about three digits.
+            "auto" is the setting of an adapted run, and "fp32" for a trained one.
         quiet: whether to hide the progress.
         fast: whether to decode large JPEGs at a smaller size, which changes their vectors a little.
         distributed: whether the processes of torchrun or srun share the work. All must then make this call.
@@ -85,7 +86,7 @@ def embed(
     data = with_labels(data, labels, quiet, dir=data_dir, tile=tile)
     path, options = _output(out, thumbnails), Options(layer, precision, fast)
     with listed_once():
-        fabric = connect(device, precision) if shared else None
+        fabric = connect(device, "fp32" if precision == "auto" else precision) if shared else None
         inputs = Inputs.open(run, data, device=device, model=model, precision=precision, fabric=fabric)
         with display(not quiet):
             find = partial(ImageSet.to_embed, inputs.settings, "name" in inputs.data, part)

@@ -13,7 +13,6 @@ from stopgrad._utils.caller import state_kept
 from stopgrad._utils.paths import names_checked
 from stopgrad._utils.progress import display, warn
 from stopgrad.config import flags
-from stopgrad.config.auto import Precision
 from stopgrad.config.parse import merge
 from stopgrad.data.finding.data_names import data_name, folder_of
 from stopgrad.data.sources import DataSettings
@@ -68,8 +67,8 @@ class Inputs:
     @classmethod
     def open(
         cls, run: str | Path, data: Data = None, labels: LabelsLike = None, device: str = "auto", *,
-        model: nn.Module | None = None, exact: bool = False, precision: Precision | None = "fp32",
-        fabric: Fabric | None = None,
+        model: nn.Module | None = None, exact: bool = False,
+        precision: flags.Precision | None = "auto", fabric: Fabric | None = None,
     ) -> "Inputs":  # fmt: skip
         """Open Python objects among the arguments; `UsageError` for a wrong one. The run need not exist yet.
 
@@ -112,7 +111,7 @@ class Inputs:
 
     def with_run(self, run: Path) -> "Inputs":
         """Return the same inputs for a run that is yet to be loaded."""
-        load = cache(partial(_load, run, self.device, "fp32", None, self.module))
+        load = cache(partial(_load, run, self.device, "auto", None, self.module))
         return replace(self, run=run, load=load)
 
     def with_labels_apart(self) -> "Inputs":

@@ -9,6 +9,7 @@ from stopgrad.errors import UsageError
 from stopgrad.exports import PretrainedEncoder, Transform, read_encoder
 from stopgrad.jobs.inputs import job
 from stopgrad.networks._given import refuse_unused, template_of
+from stopgrad.networks.adapted import set_precision
 from stopgrad.runs.lineage import tell_newest
 from stopgrad.runs.loading import load_run
 from stopgrad.stored.exports import export_files
@@ -48,5 +49,6 @@ def load_encoder(path: str | Path, *, model: nn.Module | None = None) -> Pretrai
     encoder, facts = loaded.encoder, loaded.facts
     # the result may be pickled and shared
     encoder.settings = encoder.settings.but(weights=without_paths(encoder.settings.weights))
+    set_precision(encoder, None)
     transform = Transform(encoder.image_size, facts.mean, facts.std, encoder.settings.resize, loaded.reading)
     return PretrainedEncoder(encoder, transform)

@@ -26,7 +26,7 @@ ADDED_IN_4: dict[str, Any] = {
     "data": {"rules": 3},
     "drop_registers": True,
 }
-ADDED_TO_ADAPT: dict[int, dict[str, Any]] = {4: {"rule": 1, "fit": "crop"}}
+ADDED_TO_ADAPT: dict[int, dict[str, Any]] = {4: {"rule": 1, "fit": "crop"}, 6: {"precision": "fp32"}}
 ADDED_TO_TILED: dict[int, dict[str, Any]] = {
     5: {"data": {"most_nodata": 1, "most_glass": 1, "pixel_size": 0, "label_boxes": False}}
 }

@@ -19,6 +19,7 @@ from torch.nn.functional import interpolate
 
 from stopgrad._utils.devices import reraise_machine_failure
 from stopgrad.errors import UsageError
+from stopgrad.networks.kernels import fast_kernels
 from stopgrad.networks.patches import PatchEncoder
 
 ADAPTED, OUTPUT, DEPTHS = "adapted/", "out", 4
@@ -96,6 +97,8 @@ class Source(nn.Module):
 
     scale: Tensor
     shift: Tensor
+    precision: str | None = None
+    """How the network is run, see `set_precision`. Resizing and pooling are always in float32."""
     _needed: list[int] | None = None
     """The feature maps up to the last one in use, if the network can stop there."""
     _channels: Sequence[int] = ()
@@ -134,8 +137,13 @@ class Source(nn.Module):
 
     def of_window(self, images: Tensor) -> list[Tensor]:
         """Do `forward` for images whose margins are cut off already."""
-        images = at_size(images, self.name.size)
-        vector, maps = self._maps(images * self.scale + self.shift)
+        if self.precision is not None:  # resizing rounds by the layout, and bfloat16 would magnify that
+            images = images.contiguous(memory_format=torch.channels_last)
+        images = at_size(images, self.name.size) * self.scale + self.shift
+        with fast_kernels(self.precision, images.device):
+            vector, maps = self._maps(images)
+        if self.precision == "bf16":
+            vector, maps = vector.float(), [one.float() for one in maps]
         return [
             vector if layer == OUTPUT else pool(maps[int(layer[0]) - 1], layer[1] == "c", int(layer[2]))
             for layer in self.name.layers
@@ -200,6 +208,18 @@ class Adapted(nn.Module):
         """Return the vectors (B, width) of normalised images (B, C, S, S)."""
         vectors: Tensor = self.head(self.sources(images) - self.centre)
         return vectors
+
+
+def set_precision(module: nn.Module, precision: str | None) -> None:
+    """Let all pretrained networks of the sources in a module use the `fast_kernels` for "fp32" or "bf16".
+
+    None, with which a source is built, stands for PyTorch's usual operations. Only those can be exported, and
+    have gradients.
+    """
+    for source in module.modules():
+        if isinstance(source, Source) and not isinstance(source.network, PatchEncoder | Adapted):
+            source.precision = precision
+            source.to(memory_format=torch.channels_last if precision else torch.contiguous_format)
 
 
 def pool(maps: Tensor, central: bool, cells: int) -> Tensor:

@@ -253,7 +253,7 @@ def _of_runs(
     found = []
     with phase("Comparing", len(paths)) as comparing, listed_once():
         for path in paths:
-            loaded = load_run(path, device, "fp32", module=module if _needs_module(path) else None)
+            loaded = load_run(path, device, "auto", module=module if _needs_module(path) else None)
             encoder, embedder = loaded.encoder, loaded.embedder
             seen, partition = images(loaded.reading, embedder.resize.fit)
             check_size(source.name, len(seen), encoder.width)

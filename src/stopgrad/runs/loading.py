@@ -1,6 +1,7 @@
 """Load a run from disk, ready to embed images."""
 
-from dataclasses import dataclass, field
+from contextlib import nullcontext
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Literal
 
@@ -8,8 +9,8 @@ from torch import nn
 
 from stopgrad._utils.caller import state_kept
 from stopgrad.config.adapt import AdaptSettings, stored_settings
-from stopgrad.config.auto import Precision
-from stopgrad.config.machine import resolve_device
+from stopgrad.config.flags import Precision
+from stopgrad.config.machine import frozen_precision, resolve_device
 from stopgrad.config.runs import checkpoint_of
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.decoding.reading import Reading
@@ -17,6 +18,7 @@ from stopgrad.evaluation.measures import Embedder
 from stopgrad.methods.method import Learner
 from stopgrad.networks._given import refuse_unused
 from stopgrad.networks._unset import unset_encoder
+from stopgrad.networks.adapted import set_precision
 from stopgrad.networks.encoders import Encoder, EncoderSettings
 from stopgrad.runs.build import DataFacts, build_embedder, build_learner
 from stopgrad.runs.fabric import Fabric
@@ -56,6 +58,11 @@ class LoadedRun:
         return isinstance(self.settings, RunSettings) and self.settings.self_training is not None
 
     @property
+    def usual_precision(self) -> str:
+        """The precision of the vectors that the run saves. "auto" depends on the machine."""
+        return self.settings.precision if isinstance(self.settings, AdaptSettings) else "fp32"
+
+    @property
     def decodes_fast(self) -> bool:
         """Whether the encoder needs large JPEGs to be decoded at a smaller size, as in its fine-tuning."""
         training = self.settings.self_training if isinstance(self.settings, RunSettings) else None
@@ -83,7 +90,8 @@ def load_run(
     Args:
         path: the run's folder, or one of its checkpoints.
         device: see `RunSettings`.
-        precision: number format for embedding images; by default the one of the training.
+        precision: number format for embedding images; by default the run's. "auto" is that of the vectors
+            which a run saves: its own if it is adapted, and float32 if it is trained.
         fabric: that of one of several processes, in place of ``device`` and ``precision``.
         module: the user's own network, if the run has trained one; see `template_of`.
 
@@ -107,9 +115,12 @@ def load_run(
     networks = nn.ModuleDict({"encoder": encoder}) if learner is None else learner
     restore_weights(networks, content["learner"], path)
     numbers: str = precision or settings.precision
-    if numbers == "fp16" and resolve_device(device) != "cuda":
-        numbers = "fp32"
-    fabric = fabric or make_fabric(device, numbers)
+    is_possible = numbers != "fp16" or resolve_device(device) == "cuda"
+    fabric = fabric or make_fabric(device, numbers if is_possible and numbers != "auto" else "fp32")
     fabric.to_device(networks.eval())
     embedder = build_embedder(settings, facts, fabric, encoder if learner is None else learner)
+    if learner is None and numbers != "fp16":
+        numbers = settings.precision if numbers == "auto" else numbers
+        set_precision(encoder, frozen_precision(numbers, fabric.device))
+        embedder = replace(embedder, autocast=nullcontext)  # the head needs float32
     return LoadedRun(folder, settings, facts, encoder, learner, embedder, int(content["step"]), found)

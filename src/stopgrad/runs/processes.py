@@ -40,8 +40,8 @@ PATIENCE = timedelta(hours=24)
 
 
 def launch(settings: RunSettings | AdaptSettings) -> Fabric:
-    """Call `connect` with the device and the precision of a run."""
-    return connect(settings.device, settings.precision)
+    """Call `connect` with the device and the precision of a run. Adapted networks have their own."""
+    return connect(settings.device, "fp32" if isinstance(settings, AdaptSettings) else settings.precision)
 
 
 def connect(device: str, precision: str) -> Fabric:

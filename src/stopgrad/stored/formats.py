@@ -43,7 +43,7 @@ class Format(NamedTuple):
         return found
 
 
-SETTINGS = Format("settings", 5)
+SETTINGS = Format("settings", 6)
 CHECKPOINT = Format("checkpoint", 6)
 EXPORT = Format("export", 5)
 SUMMARY = Format("summary", 1)
