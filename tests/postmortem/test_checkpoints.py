@@ -5,7 +5,7 @@ The features must be those of the network that was saved; its batch norms have r
 
 import argparse
 import copy
-from collections import defaultdict
+from collections import defaultdict, deque
 from fractions import Fraction
 from functools import cache
 
@@ -346,7 +346,10 @@ def test_scores_and_options_beside_the_weights_are_left_unread(zipped, tmp_path)
         "best": np.float64(0.9), "losses": np.arange(3.0), "names": np.array(["a", None]),
         "args": argparse.Namespace(out=tmp_path, lr=np.float32(1)), "history": defaultdict(list, a=[1]),
         "hyper_parameters": AttributeDict(lr=0.1), "random": np.random.RandomState(0).get_state(),
+        "version": torch.__version__, "last": deque([1.0], 5), "optimizer": torch.optim.SGD([torch.ones(1)]),
     }  # fmt: skip
+    if zipped:
+        beside |= {"loss": nn.CrossEntropyLoss(torch.ones(2)), "transform": torchvision.transforms.Resize(8)}
     torch.save({"model": weights, **beside}, file, _use_new_zipfile_serialization=zipped)
     assert file_in(tmp_path) == file
     torch.testing.assert_close(read_weights(file), dict(weights))

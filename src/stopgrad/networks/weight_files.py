@@ -32,9 +32,10 @@ CONTAINERS = ("state_dict", "model_state_dict", "model")
 """Keys under which frameworks store the weights in a checkpoint."""
 _BESIDE_WEIGHTS = re.compile(
     r"(numpy|argparse|pathlib|datetime|collections|typing|types|omegaconf|yacs|easydict|ml_collections|"
-    r"(pytorch_)?lightning(_fabric)?)\..+|dict|list|tuple|int|float|str|bool|range|slice"
+    r"(pytorch_)?lightning(_fabric)?|pandas|pyarrow|torch\.(torch_version|optim|nn\.modules\.loss)|"
+    r"torchvision\.transforms)\..+|dict|list|tuple|frozenset|int|float|str|bool|range|slice|getattr"
 )
-"""The classes of the scores and options that people save beside the weights."""
+"""The classes of the scores, options, losses and optimisers that people save beside the weights."""
 
 
 class _Unread:
@@ -52,6 +53,13 @@ class _UnreadMapping(_Unread):
 
     def __new__(cls, *_: object) -> Any:
         return OrderedDict()
+
+
+class _UnreadList(_Unread):
+    """The same for a deque."""
+
+    def __new__(cls, *_: object) -> Any:
+        return []
 
 
 def shards_of(path: Path) -> list[Path]:
@@ -137,11 +145,16 @@ def read_torch(path: Path) -> Any:
                 return torch.load(path, map_location="cpu", weights_only=True, mmap=zipfile.is_zipfile(path))
         except pickle.UnpicklingError as error:
             if (found := re.search(r"GLOBAL ([\w.]+)", str(error))) is None:
+                if unread:  # such as a loss in torch's old format, which no stand-in can replace
+                    raise _needs_code(path, list(unread)[-1]) from None
                 raise UsageError(f"{path}: not a file of torch.save, or damaged") from None
             name = found[1] if "." in found[1] else f"builtins.{found[1]}"
             if name in unread or not _BESIDE_WEIGHTS.fullmatch(found[1]):
                 raise _needs_code(path, found[1]) from None
-            unread[name] = _UnreadMapping if name.lower().endswith(("dict", "cfgnode")) else _Unread
+            is_mapping = name.lower().endswith(("dict", "cfgnode"))
+            unread[name] = (
+                _UnreadMapping if is_mapping else _UnreadList if name.endswith("deque") else _Unread
+            )
         except OSError:
             raise
         except Exception as error:  # a restricted unpickler may raise any error on other files
