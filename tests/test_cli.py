@@ -415,7 +415,7 @@ def test_compare(stopgrad, run, tmp_path):
     (broken / "summary.json").write_text(json.dumps(summary | {"diverged_at_step": 3}))
     result = stopgrad("compare", broken, run, run / "checkpoints/last.ckpt", "--json").json
     assert result.keys() == {"ranking", "images", "reliability"}
-    assert result["images"] == {"data": "digits", "count": 1000, "views": "simclr-32"}
+    assert result["images"] == {"data": "digits", "count": 1000, "views": "simclr-32", "skipped": []}
     rows = result["ranking"]
     assert [row["path"] for row in rows] == [str(run), str(run / "checkpoints/last.ckpt"), str(broken)]
     assert [(row["verdict"], row["tied"]) for row in rows] == [("healthy", True)] * 2 + [("diverged", False)]

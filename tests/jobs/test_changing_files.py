@@ -81,12 +81,15 @@ def test_every_command_names_every_skipped_image(run, stopgrad):
     for number, name in enumerate(broken):  # the last ones have a sound header
         (folder / name).write_bytes(png(0)[: 300 * number])
     write_rows(Path("labels.csv"), [("id", "label"), *list(LABELS.items())[:12]])
+    write_rows(Path("all.csv"), [("id", "label"), *((f"{i:03}.png", KINDS[i % 3]) for i in range(24))])
     for command in (
         ["classify", "--labels", "labels.csv", "--out", "classes.csv"],
         ["search", "000.png"],
         ["duplicates"],
         ["label", "--labels", "labels.csv", "--suggest", "3", "--out", "next.csv"],
         ["embed", "--out", "vectors.npz"],
+        ["probe", "--labels", "all.csv"],
+        ["compare"],
     ):
         said = stopgrad(command[0], run, *command[1:], "--data", folder).out
         assert all(f"skipped {name}: " in said for name in broken), said

@@ -6,7 +6,7 @@ from typing import Annotated, Any
 import typer
 
 from stopgrad.cli.options import Data, DataDir, Device
-from stopgrad.cli.output import Json, Quiet, at_work, console, in_words, show, table
+from stopgrad.cli.output import Json, Quiet, at_work, console, in_words, show, skipped_lines, table
 from stopgrad.diagnostics.diagnosis import COMPARABLE
 
 app = typer.Typer()
@@ -59,6 +59,7 @@ def _notes(found: dict[str, Any]) -> list[str]:
     notes = ["The quality is in bits. Where several are best, they cannot be told apart."]
     if (images := found["images"]) is not None:
         notes.append(f"Measured on {images['count']:,} images of {images['data']}, in two random views each.")
+        notes += skipped_lines(images["skipped"])
     notes += [
         f"{row['path']} has seen the labels of {row['seen']:,} of them, so they are no fair test."
         for row in found["ranking"]

@@ -5,7 +5,7 @@ Legend: N images, D width.
 
 import logging
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -23,6 +23,7 @@ from stopgrad.config.parse import read_yaml
 from stopgrad.data.dataset import ENOUGH
 from stopgrad.data.decoding.reading import Reading
 from stopgrad.data.finding.data_names import data_name, folder_of, is_own
+from stopgrad.data.skipped import Skipped
 from stopgrad.data.sources import (
     ArrayPart,
     DataSettings,
@@ -230,6 +231,7 @@ def _of_runs(
             "--data FOLDER"
         )
     size = max(own.view_size for own in settings) * 3 // 2  # crops are taken from it
+    skipped: list[Skipped] = []
 
     @cache
     def images(reading: Reading, fit: Fit) -> tuple[ArrayPart, Partition | None]:
@@ -238,6 +240,7 @@ def _of_runs(
             cut = source if folder_of(source) is None else source.cut_as(settings[0].data)
             whole = load_all(cut.read_as(reading).fitted(fit))
             every = whole.images
+            skipped.extend(whole.skipped)
             for line in every.losses.notes() if every.losses else ():
                 logging.getLogger(__name__).warning("%s", line)
             return materialise(every, IMAGES, size), whole.partition
@@ -245,6 +248,7 @@ def _of_runs(
         own = run_data(folders[first], settings[first].data, source)
         own = own.read_as(reading).but(image_size=None, limit=1, download=False).fitted(fit)
         dataset = load_dataset(own)  # no training images are needed, unless few images have a label
+        skipped.extend(dataset.skipped)
         if dataset.partition is not None and dataset.classes and len(dataset.val) < ENOUGH:
             files = load_dataset(own.but(limit=None), in_memory=False)
             return materialise(files.without_labels(dataset.val), IMAGES, size), dataset.partition
@@ -264,4 +268,5 @@ def _of_runs(
             labelled = seen_images(loaded, source, partition, seen)
             found.append(Compared(path, quality, verdict, seen.groups, int(labelled.sum())))
             comparing.advance()
-    return found, {"data": str(folder_of(source) or source.name), "count": len(seen), "views": VIEWS}
+    about = {"data": str(folder_of(source) or source.name), "count": len(seen), "views": VIEWS}
+    return found, about | {"skipped": list(map(asdict, dict.fromkeys(skipped)))}
