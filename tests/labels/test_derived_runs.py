@@ -1,5 +1,6 @@
 """A run that is made from another has the same labels and groups, whatever happens afterwards."""
 
+import errno
 import itertools
 import os
 import shutil
@@ -20,6 +21,7 @@ from stopgrad.jobs.finetuning.folders import TrainingFolders
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling._improvement import replace_run
+from stopgrad.jobs.model_files import SavedModel
 from stopgrad.runs.lineage import newest
 from stopgrad.stored.run import RunFolder
 from stopgrad.training.finetuning.comparison import Comparison
@@ -269,6 +271,52 @@ def test_classify_remembers_its_table_but_the_page_does_not_write_it(prepared_ru
     assert len(labels_of(record_of(prepared_run, writing=True))) == 21  # the page hides none of its answers
     Path("once.csv").unlink()
     assert sg.classify(prepared_run)["labels"] == 21
+
+
+def classes_of_later_images(run, **more):
+    result = sg.classify(run, data=paint("later", range(100, 112)), quiet=True, **more)
+    return {row["name"] for row in result["classes"]}
+
+
+@pytest.mark.parametrize("more", [{}, {"classifier": "run"}])
+def test_later_images_get_the_classes_of_a_corrected_table(prepared_run, more):
+    sg.classify(prepared_run, labels=table_of(range(20), lambda i: "ab"[i % 2]), quiet=True)
+    table_of(range(20), lambda i: "ac"[i % 2])
+    assert classes_of_later_images(prepared_run, classifier="run/classifier.safetensors") == {"a", "b"}
+    with mock.patch.object(SavedModel, "write", side_effect=OSError(errno.EROFS, "read-only")):
+        assert classes_of_later_images(prepared_run, **more) == {"a", "c"}
+    assert classes_of_later_images(prepared_run, **more) == {"a", "c"}
+    with mock.patch.object(SavedModel, "write", side_effect=AssertionError("fitted again")):
+        assert classes_of_later_images(prepared_run, **more) == {"a", "c"}
+        Path("labels.csv").unlink()
+        assert classes_of_later_images(prepared_run, **more) == {"a", "c"}
+
+
+def test_labels_of_later_images_add_to_the_corrected_table(prepared_run):
+    sg.classify(prepared_run, labels=table_of(range(20), lambda i: "ab"[i % 2]), quiet=True)
+    table_of(range(20), lambda i: "ac"[i % 2])
+    more = {"classifier": prepared_run, "labels": {"100.png": "a", "101.png": "d"}}
+    assert classes_of_later_images(prepared_run, **more) == {"a", "c", "d"}
+
+
+def test_a_classifier_of_other_labels_than_the_runs_is_not_fitted_again(prepared_run):
+    sg.classify(prepared_run, labels=table_of(range(20), lambda i: "ab"[i % 2]), quiet=True)
+    sg.classify(prepared_run, labels={f"{i}.png": "xy"[i % 2] for i in range(20)}, quiet=True)
+    table_of(range(20), lambda i: "ac"[i % 2])
+    assert classes_of_later_images(prepared_run) == {"x", "y"}
+
+
+def test_a_run_that_has_labels_but_no_classifier_classifies_later_images(prepared_run):
+    answer(prepared_run, {f"{i}.png": "ab"[i % 2] for i in range(8)})
+    assert classes_of_later_images(prepared_run) == {"a", "b"}
+
+
+@pytest.mark.parametrize("command", [sg.adapt, sg.pretrain])
+def test_no_other_command_trains_into_a_stopped_fine_tuning(command):
+    Path("stopped").mkdir()
+    RunFolder(Path("stopped")).label_table.touch()
+    with pytest.raises(UsageError, match="its fine-tuning has not ended"):
+        command(data="missing", out="stopped", resume=True)
 
 
 @pytest.mark.ci

@@ -6,7 +6,6 @@ from typing import Any
 
 from torch import nn
 
-from stopgrad._utils.paths import local_output
 from stopgrad._utils.progress import display, phase
 from stopgrad.adaptation import pipeline as adaptation
 from stopgrad.adaptation.request import Names, settings_for, sources_of
@@ -92,7 +91,7 @@ def adapt(
         changes["data"] = {**changes.get("data", {}), "batch": batch}
     if sources := sources_of(weights, model):
         changes["sources"] = sources
-    local_output(out)
+    new_runs.check_out(out)
     resume, seconds = new_runs.resumes(resume, out), None if time is None else seconds_of(time)
     file, place = (None if path is None else Path(path) for path in (config, out))
     given = settings_for(changes, file, None if plan and not resume else place, resume)

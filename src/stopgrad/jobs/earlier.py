@@ -5,6 +5,7 @@ An empty file there says that the table adds to none.
 """
 
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 
 import numpy as np
@@ -160,6 +161,9 @@ def _is_current(file: Path, source: ImageSource) -> bool:
     saved = SavedModel.read(file)
     if saved.encoder != encoder_digest(source.loaded):
         return False
+    if saved.metadata.run_labels is not None:
+        with suppress(UsageError):  # the run's images may be gone
+            return not saved.metadata.is_outdated(ImageSource.labelled(source.home)[1])
     if table_digest(source) in (None, saved.metadata.run_table):
         return True
     if saved.metadata.labels is not None or not saved.model.classes:

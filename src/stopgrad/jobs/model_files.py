@@ -27,6 +27,7 @@ from stopgrad.stored.formats import CLASSIFIER, KEY
 
 FILE = "classifier.safetensors"
 PRIVATE = "classifier-examples"
+_PRIVATE_METADATA = ("groups", "run_table", "run_labels")
 Thumbnails = dict[str, list[str]]
 """JPEGs in base64 by their class, which is "" if they have none."""
 
@@ -77,14 +78,15 @@ class SavedModel(NamedTuple):
         for folder in folders:
             with suppress(OSError, ValueError, KeyError, TypeError):  # the model works without it
                 private = json.loads((folder / PRIVATE / name).read_bytes())
-                metadata = replace(self.metadata, groups=private["groups"], run_table=private["run_table"])
+                metadata = replace(self.metadata, **{name: private[name] for name in _PRIVATE_METADATA})
                 return self._replace(metadata=metadata, examples=private["examples"])
         return self
 
     def write(self, path: Path, keep: bool = True) -> Path | None:
         """Write the file and its private part. With ``keep``, return the copy of a model that it replaces."""
         model, metadata, gate = self.model, self.metadata, self.gate
-        shared = replace(metadata, groups=sorted(undisclosed(metadata.groups)), run_table=None)
+        groups = sorted(undisclosed(metadata.groups))
+        shared = replace(metadata, groups=groups, run_table=None, run_labels=None)
         about = {
             "classes": model.classes,
             "tested": model.tested,
@@ -99,7 +101,7 @@ class SavedModel(NamedTuple):
         if gate is not None:
             tensors |= {f"gate.{name}": tensor for name, tensor in gate._asdict().items()}
         content = _bytes_of(tensors, {"stopgrad": json.dumps(CLASSIFIER.stamped(about))})
-        private = {"groups": metadata.groups, "run_table": metadata.run_table, "examples": self.examples}
+        private = {name: getattr(metadata, name) for name in _PRIVATE_METADATA} | {"examples": self.examples}
         write_text(path.parent / PRIVATE / f"{model_digest(model)}.json", json.dumps(private))
         kept = _copy_of(path) if keep and path.exists() and path.read_bytes() != content else None
         with whole_file(path) as temporary:

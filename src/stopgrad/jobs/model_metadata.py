@@ -7,12 +7,14 @@ from pathlib import Path
 from typing import Any
 
 from stopgrad.classifiers.earlier import group_hashes
+from stopgrad.data.files.storage import file_digest
 from stopgrad.data.tiles.store import Tiles
 from stopgrad.errors import UsageError
 from stopgrad.jobs.channels import are_misplaced, bands_for, in_use, listed, stored_channels
 from stopgrad.jobs.images import ImageSource
 from stopgrad.labels.record.known import KnownLabels
 from stopgrad.labels.record.places import Places
+from stopgrad.labels.record.record import Record
 
 
 @dataclass(frozen=True)
@@ -27,6 +29,7 @@ class ModelMetadata:
         aligned_from: for an aligned classifier, a hash of the model that it was made from.
         groups: the `group_hashes` of its labels.
         run_table: the `table_digest` of the run when it was made.
+        run_labels: the `labels_digest`, if it was fitted to the labels that the run reads by default.
     """
 
     question: str = ""
@@ -36,6 +39,7 @@ class ModelMetadata:
     aligned_from: str | None = None
     groups: list[str] = field(default_factory=list, compare=False)
     run_table: str | None = field(default=None, compare=False)
+    run_labels: str | None = field(default=None, compare=False)
 
     @classmethod
     def of(cls, source: ImageSource, known: KnownLabels) -> "ModelMetadata":
@@ -54,6 +58,12 @@ class ModelMetadata:
         """Whether it differs from another only in having more labels."""
         has_more = other.labels is not None and other.labels < (self.labels or 0)
         return has_more and replace(other, labels=self.labels) == self
+
+    def is_outdated(self, record: Record) -> bool:
+        """Whether it was fitted to the run's labels, and the tables of their ``record`` differ by now."""
+        if not record.tables or self.run_labels in (None, labels_digest(record)):
+            return False
+        return self.question in ("", record.read().question)  # another table may stand in for a lost one
 
     def cut(self, data: Mapping[str, Any], notes: list[str]) -> dict[str, Any]:
         """Return the user's data settings with the classifier's tiles, unless these name others."""
@@ -86,6 +96,12 @@ class ModelMetadata:
             raise UsageError(f"{differ}; give their order with --set data.bands=...")
         notes.append(differ)
         return None
+
+
+def labels_digest(record: Record) -> str:
+    """Return a hash of all tables whose labels hold. Subfolders do not count: a new one may be no class."""
+    files = (table for table in record.tables if table.is_file())
+    return hashlib.sha256(b"".join(map(file_digest, files))).hexdigest()
 
 
 def table_digest(source: ImageSource) -> str | None:

@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
+from stopgrad._utils.paths import local_output
 from stopgrad._utils.shell import WINDOWS
 from stopgrad.errors import UsageError
 from stopgrad.runs.processes import restartable
@@ -16,6 +17,13 @@ def resumes(asked: bool, out: str | Path | None) -> bool:
         what = "--resume" if asked else "a job that may be restarted"
         raise UsageError(f"{what}: needs --out, the folder of the run to continue")
     return asked or restartable()
+
+
+def check_out(out: str | Path | None) -> None:
+    """Raise `UsageError` if the folder of a run is in a bucket, or belongs to a stopped fine-tuning."""
+    local_output(out)
+    if out is not None:
+        RunFolder(Path(out)).check_finished()
 
 
 def new_folder(data: str, method: str, seed: int) -> Path:

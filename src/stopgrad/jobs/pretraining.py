@@ -7,7 +7,6 @@ from typing import Any
 
 from torch import nn
 
-from stopgrad._utils.paths import local_output
 from stopgrad._utils.progress import display, phase
 from stopgrad._utils.resize import Fit
 from stopgrad.config import flags
@@ -134,7 +133,7 @@ def pretrain(
         changes = merge({"encoder": {"first_layer": "random", "stem": "auto"}}, changes)
     if fit is not None:
         changes = merge({"encoder": {"resize": {"fit": fit}}}, changes)
-    local_output(out)
+    new_runs.check_out(out)
     resume = new_runs.resumes(resume, out)
     seconds = None if time is None else seconds_of(time)
     if seconds is not None and "epochs" in changes:

@@ -23,13 +23,15 @@ def without_paths(content: Content, run: Path | None = None) -> Content:
 
     >>> without_paths({"data": str(Path.cwd() / "photos"), "weights": ["hf:/shared/anna/net"]})
     {'data': 'photos', 'weights': ['hf:net']}
+    >>> without_paths([f"with the labels in {Path.cwd() / 'a.csv'}, not those in /shared/anna/b.csv; 3 / 4"])
+    ['with the labels in a.csv, not those in b.csv; 3 / 4']
     """
     texts: list[str] = []
     _changed(content, texts.append)
-    paths = {path for text in texts if _is_private(path := _without_prefix(text))}
+    bases = [Path.cwd(), *(() if run is None else Path(os.path.abspath(run)).parents)]
+    paths = set(filter(_is_private, [*map(_without_prefix, texts), *_in_sentences(texts, bases)]))
     if not paths:
         return content
-    bases = [Path.cwd(), *(() if run is None else Path(os.path.abspath(run)).parents)]
     base = max(bases, key=lambda base: sum(_below(path, base) is not None for path in paths))
     short = {path: _below(path, base) or _last_name(path) for path in paths}
     pattern = re.compile("|".join(map(re.escape, sorted(paths, key=len, reverse=True))))
@@ -42,6 +44,13 @@ def _changed(content: Any, change: Callable[[str], Any]) -> Any:
     if type(content) in (list, tuple):
         return type(content)(_changed(value, change) for value in content)
     return change(str(content)) if isinstance(content, str | PurePath) else content
+
+
+def _in_sentences(texts: list[str], bases: list[Path]) -> list[str]:
+    """Return the words that are absolute paths. Only the names of the ``bases`` may contain blanks."""
+    known = sorted((re.escape(str(base)) for base in bases), key=len, reverse=True)
+    path = re.compile(rf"(?<=[ (])(?:{'|'.join(known)}|/|[A-Za-z]:\\)\S*")
+    return [found.rstrip(".,;:)") for text in texts for found in path.findall(text)]
 
 
 def _without_prefix(text: str) -> str:

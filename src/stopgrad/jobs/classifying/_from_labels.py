@@ -9,6 +9,7 @@ import numpy as np
 from stopgrad._utils.shell import quote
 from stopgrad.data.decoding.decode import UnreadableImage
 from stopgrad.data.files.identity import image_stamp
+from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.settings import NONE
 from stopgrad.data.usual_names import some
 from stopgrad.errors import UsageError
@@ -25,23 +26,51 @@ from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inference import inference_for
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.model_files import FILE, SavedModel, encoder_digest
-from stopgrad.jobs.model_metadata import ModelMetadata, table_digest
+from stopgrad.jobs.model_metadata import ModelMetadata, labels_digest, table_digest
 from stopgrad.labels.objects.arrays import is_in_memory
+from stopgrad.labels.record.defaults import COLUMNS, OF_SHAPES
 from stopgrad.labels.record.known import KnownLabels
+from stopgrad.labels.record.record import Record
+from stopgrad.stored.run import RunFolder
 
 
 def from_labels(inputs: Inputs, outputs: OutputFiles, classifier: str | Path | None) -> Classification:
     """Fit a new model. Images without any label get the run's saved one."""
     source, record = ImageSource.labelled(inputs)
-    run, data, labels = inputs.run, source.inputs.data, source.inputs.labels
+    notes = _renewed(inputs)[1] if not source.own and _names_run(classifier, inputs) else []
+    result = _from_record(source, record, outputs, classifier)
+    result.notes += notes
+    return result
+
+
+def from_classifier(path: Path, inputs: Inputs, outputs: OutputFiles, align: bool) -> Classification:
+    """Apply a saved model. The run's own folder stands for the model of its present labels."""
+    saved, notes = _renewed(inputs) if _names_run(path, inputs) else (None, [])
+    result = from_saved(path, inputs, outputs, align=align, saved=saved)
+    result.notes += notes
+    return result
+
+
+def _names_run(classifier: str | Path | None, inputs: Inputs) -> bool:
+    is_folder = classifier is not None and Path(classifier).is_dir()
+    return is_folder and RunFolder.existing(inputs.run).path.samefile(str(classifier))
+
+
+def _from_record(
+    source: ImageSource, record: Record, outputs: OutputFiles, classifier: str | Path | None
+) -> Classification:
+    run, data, labels = source.run, source.inputs.data, source.inputs.labels
     added_to = earlier.resume(source, record, classifier)
     known, file = record.read(), source.loaded.folder.path / FILE
     notes, stamps = list(known.notes), _stamps_of_labelled(source, known)
     if not known.labels.classes:
-        if classifier or is_in_memory(labels) or labels not in (None, NONE) or not file.exists():
+        if classifier or is_in_memory(labels) or labels not in (None, NONE):
             raise _no_labels(source, notes)
-        result = from_saved(file, source.inputs, outputs, source)
-        result.notes += notes
+        saved, about = (None, []) if source.own else _renewed(source.inputs)
+        if saved is None and not file.exists():
+            raise _no_labels(source, notes)
+        result = from_saved(file, source.inputs, outputs, source, saved=saved)
+        result.notes += [*notes, *about]
         return result
     for table in record.tables:
         outputs.spare(table)
@@ -61,6 +90,8 @@ def from_labels(inputs: Inputs, outputs: OutputFiles, classifier: str | Path | N
     if labels is not None and classifier in (None, NONE):
         record.remember_given()
         metadata = replace(metadata, run_table=table_digest(source))
+    if classifier is None and _has_usual_labels(source, record):
+        metadata = replace(metadata, run_labels=labels_digest(record))
     if added_to is not None:
         report_unchecked(added_to, inference, embedded, predictions)
     if classifier is not None or earlier.began_with_one(source, record):  # the run's classifier stays
@@ -73,6 +104,40 @@ def from_labels(inputs: Inputs, outputs: OutputFiles, classifier: str | Path | N
     return Classification(
         embedded, predictions, metadata, file, notes, known.take(embedded.rows), labels_name(record)
     )
+
+
+def _has_usual_labels(source: ImageSource, record: Record) -> bool:
+    """Whether `classify` would read the same images and labels from now on, if it were given only the run."""
+    labels, remembered = source.inputs.labels, {"name", "dir", "batch"}
+    if labels is not None:
+        if is_in_memory(labels) or not record.tables:
+            return False
+        remembered |= {*COLUMNS, *OF_SHAPES}
+    return source.own and source.inputs.data.keys() <= remembered
+
+
+def _renewed(inputs: Inputs) -> tuple[SavedModel | None, list[str]]:
+    """Fit the run's model if it has none, or if its tables have changed. Return it if so, and notes."""
+    loaded, home = inputs.loaded, replace(inputs, data={}, labels=None)
+    if (file := loaded.folder.path / FILE).exists():
+        old = SavedModel.read(file)
+        if old.metadata.run_labels is None or old.encoder != encoder_digest(loaded):
+            return None, []
+        home = replace(home, exact=old.exact)
+    else:
+        old = None
+    if not isinstance(folder := folder_of(loaded.settings.data), Path) or not folder.is_dir():
+        return None, []
+    try:
+        source, record = ImageSource.labelled(home)
+        if not record.read().labels.classes or not (old is None or old.metadata.is_outdated(record)):
+            return None, []
+        result = _from_record(source, record, OutputFiles.checked(None, None, None), None)
+    except UsageError as error:
+        return None, [f"changes to the run's labels are not used: {error}"]
+    count = sum(label is not None for label in result.predictions.columns["label"])
+    result.notes = [f"the classifier was fitted to the {count:,} labels that the run's images have now"]
+    return keep(result), result.notes
 
 
 def _stamps_of_labelled(source: ImageSource, known: KnownLabels) -> dict[str, bytes]:
@@ -92,7 +157,7 @@ def _no_labels(source: ImageSource, notes: list[str]) -> UsageError:
     )
 
 
-def keep(result: Classification) -> None:
+def keep(result: Classification) -> SavedModel:
     """Save the new model. A note names the copy of the earlier one, unless that only had fewer labels."""
     model, metadata = result.predictions.model, result.metadata
     source, labels = result.embedded.source, result.predictions.columns["label"]
@@ -100,19 +165,19 @@ def keep(result: Classification) -> None:
     encoder, gate = encoder_digest(source.loaded), result.predictions.gate
     file, result.file = result.file, None
     assert file is not None
+    saved = SavedModel(model, metadata, encoder, gate, source.inputs.exact, examples)
     with unless_read_only("the classifier", result.notes):
-        result.replaced = SavedModel(model, metadata, encoder, gate, source.inputs.exact, examples).write(
-            file
-        )
+        result.replaced = saved.write(file)
         result.file = file
     if result.replaced is None:
-        return
+        return saved
     about = ""
     with suppress(UsageError):
         old = SavedModel.read(result.replaced)
         if set(old.model.classes) <= set(model.classes) and metadata.extends(old.metadata):
-            return
+            return saved
         about = f" for '{old.metadata.question}'" if old.metadata.question else ""
     result.notes.append(
         f"the earlier classifier{about} is kept as --classifier {quote(str(result.replaced))}"
     )
+    return saved

@@ -15,11 +15,15 @@ from stopgrad.stored.run import RunFolder
 
 
 def from_saved(
-    file: Path, inputs: Inputs, outputs: OutputFiles, source: ImageSource | None = None, align: bool = False
-) -> Classification:
-    """Apply a model to images that are read as its own were. A ``source`` is used if it is cut like these."""
+    file: Path, inputs: Inputs, outputs: OutputFiles, source: ImageSource | None = None, align: bool = False,
+    saved: SavedModel | None = None,
+) -> Classification:  # fmt: skip
+    """Apply a model to images that are read as its own were. A ``source`` is used if it is cut like these.
+
+    The model is ``saved`` if it was just made, since a read-only run cannot keep it in the ``file``.
+    """
     file, notes = file / FILE if file.is_dir() else file, list[str]()
-    saved = SavedModel.read(file, RunFolder.existing(inputs.run).path)
+    saved = saved or SavedModel.read(file, RunFolder.existing(inputs.run).path)
     metadata, data = saved.metadata, saved.metadata.cut(inputs.data, notes)
     if source is None or any(
         getattr(source.settings, key) != value for key, value in metadata.cutting.items()

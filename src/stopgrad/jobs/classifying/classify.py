@@ -11,8 +11,7 @@ from stopgrad.data.settings import NONE
 from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying._batches import compare_batches
 from stopgrad.jobs.classifying._cut_off import flag_cut_off
-from stopgrad.jobs.classifying._from_labels import from_labels, keep
-from stopgrad.jobs.classifying._from_saved import from_saved
+from stopgrad.jobs.classifying._from_labels import from_classifier, from_labels, keep
 from stopgrad.jobs.classifying._outputs import OutputFiles
 from stopgrad.jobs.classifying.classified import Classified
 from stopgrad.jobs.classifying.shares import add_shares
@@ -31,7 +30,8 @@ def classify(
 ) -> Classified:  # fmt: skip
     """Give every image a class, from however few labels. Measurements get a regression.
 
-    The classifier is saved in the run, and is applied to later folders that have no labels.
+    The classifier is saved in the run, and is applied to later folders that have no labels. It is fitted
+    again first if the run's tables of labels have changed.
 
     Args:
         run: a run folder.
@@ -84,7 +84,7 @@ def classify(
         if classifier is None or labels is not None or str(classifier) == NONE:
             result = from_labels(inputs, outputs, classifier)
         else:
-            result = from_saved(Path(classifier), inputs, outputs, align=align)
+            result = from_classifier(Path(classifier), inputs, outputs, align)
         embedded, predictions, known = result.embedded, result.predictions, result.known
         flag_cut_off(embedded, predictions)
         compare_batches(embedded, predictions, known, result.notes)
