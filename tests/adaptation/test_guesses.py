@@ -127,6 +127,10 @@ def test_mirrored_classes_are_learned_by_every_command_that_gets_the_labels(monk
     truth = saved(letters("mirrored", 120), "data")
     labels = dict(list(truth.items())[:48])
     assert "flip" in sg.adapt("data", "first", **BRIEF)["adapted"]["ignored"]
+    monkeypatch.setattr("stopgrad.jobs.classifying._guesses.CONFUSED", 0.05)  # a brief run confuses fewer
+    assert "ignores flips, but they tell 'a' from 'b'" in str(sg.classify("first", labels=labels)["notes"])
+    by_chance = dict(zip(labels, "aabb" * 12, strict=True))  # no encoder could tell these apart
+    assert "ignores flips" not in str(sg.classify("first", labels=by_chance)["notes"])
     assert "flip" not in sg.adapt("data", "labelled", labels=labels, **BRIEF)["adapted"]["ignored"]
     about = sg.refit("first", labels, "refitted", quiet=True)["adapted"]
     assert ("flip" in about["ignored"], about["refit"]["from"]) == (False, "first")

@@ -12,6 +12,7 @@ from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying._batches import compare_batches
 from stopgrad.jobs.classifying._cut_off import flag_cut_off
 from stopgrad.jobs.classifying._from_labels import from_classifier, from_labels, keep
+from stopgrad.jobs.classifying._guesses import note_wrong_guesses
 from stopgrad.jobs.classifying._outputs import OutputFiles
 from stopgrad.jobs.classifying.classified import Classified
 from stopgrad.jobs.classifying.shares import add_shares
@@ -87,6 +88,7 @@ def classify(
             result = from_classifier(Path(classifier), inputs, outputs, align)
         embedded, predictions, known = result.embedded, result.predictions, result.known
         flag_cut_off(embedded, predictions)
+        note_wrong_guesses(result)
         compare_batches(embedded, predictions, known, result.notes)
         add_shares(embedded, predictions, known, without, however_many=bool(counts or outputs.report))
 

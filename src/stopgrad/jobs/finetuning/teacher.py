@@ -68,7 +68,7 @@ class PseudoLabels(NamedTuple):
         return [own._replace(classes=np.where(own.classes < 0, classes, own.classes)), *others]
 
 
-class Teacher(NamedTuple):
+class CheckedTeacher(NamedTuple):
     """The images with the teacher's encoder, the ``dropped`` guesses, and what the user has ``given``."""
 
     source: ImageSource
@@ -88,13 +88,13 @@ def examples_of(folders: TrainingFolders) -> list[LabelledPart]:
 
 def checked(
     folders: TrainingFolders, changes: Mapping[str, Any], run: RunFolder, seconds: float | None
-) -> Teacher:
+) -> CheckedTeacher:
     """Test the teacher's guesses. If one is wrong, an adapted teacher is made again in the new ``run``."""
     source = folders.own.source
     named = {*read_ignored(changes.get("ignore", ())), *section(section(changes, "encoder"), "resize")}
     dropped = wrong_guesses(source.loaded, examples_of(folders), named)
     given = given_to(source.loaded) - (SYMMETRIES if "ignore" in changes else set())
-    teacher = Teacher(source, dropped, given.union(named, SYMMETRIES if "views" in changes else ()))
+    teacher = CheckedTeacher(source, dropped, given.union(named, SYMMETRIES if "views" in changes else ()))
     if not dropped or not isinstance(source.loaded.settings, AdaptSettings):
         return teacher
     adapt_without(dropped, source.loaded, source.settings, again := spare_teacher(run), seconds)
