@@ -27,7 +27,8 @@ def test_the_page_starts_from_labels_that_were_never_classified(prepared_run):
     assert {one["name"]: one["labels"] for one in summary["classes"]} == dict.fromkeys(KINDS, 0)
     assert (summary["accuracy"], summary["labelled"]) == (None, 0)
     assert all(one["suggestion"] == kind(one["id"]) for one in page.get("next").json())
-    assert save(page, "201.png", "RED").json()[0]["label"] == "red"
+    assert save(page, "201.png", "RED").is_success
+    assert {one["name"]: one["labels"] for one in page.get("summary").json()["classes"]}["red"] == 1
     assert page.post("members", json={"name": KINDS[1], "predicted": True}).json()["total"] == 10
     assert "keeps its name" in page.post("rename", json={"old": "red", "new": "rot"}).text
     assert [one["images"] for one in sg.classify(prepared_run, data="new", quiet=True).classes] == [

@@ -20,7 +20,7 @@ GROWTH = 0.05
 """Share by which the labels grow between two fits, unless that is less than a round."""
 
 
-class Round(NamedTuple):
+class CheckRound(NamedTuple):
     """The ``rows`` to show in a ``stage``. Those of a grid are all predicted as the class ``name``."""
 
     stage: str
@@ -58,14 +58,14 @@ class Checker:
         """Return the ``stage``, and as much of the `TableFigures` as is known."""
         return self._now()[1]
 
-    def next_round(self, count: int) -> Round:
+    def next_round(self, count: int) -> CheckRound:
         """Return up to ``count`` images to look at. Any draws are saved."""
         with self._lock:
             (checking, figures), forecast = self._now(), self.forecast
             audit, labels, stage = self._record.audit(), self._record.read().labels, figures["stage"]
             if checking is None or forecast is None or audit is None:
                 self.is_due |= stage == WAITING
-                return Round(stage)
+                return CheckRound(stage)
             added = forecast.added(labels)
             if stage == CHECK:
                 places, name = _grid(checking, min(figures["to_check"], count * len(labels.classes)), count)
@@ -74,15 +74,15 @@ class Checker:
                 is_new = checking.audit is None or table.index is not checking.audit.index
                 if is_new and added != 0:  # the classes that it fixes should profit from all labels
                     self.is_due = True
-                    return Round(WAITING)
+                    return CheckRound(WAITING)
                 if not len(table.waiting(checking.labels)):
                     table = checking.with_draws(count, audit.random)
                     save_draws(self._record, audit.accuracy, table, forecast.rows)
                 places = table.waiting(checking.labels)[:count]
             else:
-                return Round(stage)
+                return CheckRound(stage)
             self.is_due |= added is None or added >= max(count, GROWTH * labels.known.sum())
-            return Round(stage, tuple(forecast.rows[places].tolist()), name)
+            return CheckRound(stage, tuple(forecast.rows[places].tolist()), name)
 
     def _now(self) -> tuple[Checking | None, dict[str, Any]]:
         with self._lock:
