@@ -76,6 +76,7 @@ def test_the_report_shows_the_result_and_keeps_text_as_text(slides):
             share, bars = result.shares["subfolder"][slide]["classes"][name], trace["error_y"]
             drawn = trace["y"][at] + np.array([0, -bars["arrayminus"][at], bars["array"][at]])
             assert drawn == pytest.approx([100 * share[key] for key in ("share", "low", "high")], abs=0.02)
+    assert "<h1>slides: 90 images in 3 classes</h1>" in page
     assert "<img src=x" not in page
     assert "<two>" not in page
     assert "has not been audited" in page

@@ -61,6 +61,23 @@ def test_a_file_of_the_users_stays_where_it_is(prepared_run):
     assert shifted.shift["next"][0].endswith("--align --out classes-lab.csv")
 
 
+def test_the_page_renews_its_report_and_its_folders_with_each_table(prepared_run, monkeypatch):
+    work = Labelling.open(Inputs.open(prepared_run, None, None, "cpu"))
+    answer(page := page_of(work, prepared_run), 1)
+    assert page.get("report").status_code == 404
+    paint(Path("classes-sorted"), [0])
+    monkeypatch.setattr(Inputs, "has_objects", True)  # no process is started
+    background = Background(work, Path("classes.csv"))
+    for also in ("report", "folders"):
+        background.classify(also)
+    background._write_classes()
+    save(page, "100.png", "rare")
+    background.classify()
+    background._write_classes()
+    assert "<h3>rare <small>" in Path("classes.html").read_text("utf-8")
+    assert list(Path().glob("classes-sorted*/*/100.png")) == [Path("classes-sorted1/rare/100.png")]
+
+
 def test_a_page_waits_while_another_is_writing(prepared_run, monkeypatch):
     monkeypatch.setattr("stopgrad.label_page.background.PAUSE", 0.01)
     with FileLock(".classes.csv.lock"):

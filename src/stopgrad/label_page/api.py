@@ -11,6 +11,7 @@ from typing import Annotated, Any, Literal
 
 import torch
 from fastapi import APIRouter, Depends, Header, HTTPException, Query, Request, Response
+from fastapi.responses import FileResponse
 from pydantic import BaseModel, Field
 from starlette.concurrency import run_in_threadpool
 from torch import Tensor
@@ -127,7 +128,7 @@ class LabelPage:
         for always in (self.state, self.progress):
             router.add_api_route(f"/{always.__name__}", always)
         showing = (self.next, self.recent, self.disputed, self.image, self.similar, self.duplicates)
-        for reading in (self.summary, *showing):
+        for reading in (self.summary, self.report, *showing):
             router.add_api_route(f"/{reading.__name__}", reading, dependencies=[in_place])
         editing = (self.labels, self.rename, self.undo, self.redo, self.settle, self.restored)
         working = (self.improve, self.cancel, self.classify, self.retry)
@@ -183,10 +184,16 @@ class LabelPage:
         """Return what is computed in the background, why it has failed, and the result of `classify`."""
         return self.background.state()
 
-    def classify(self) -> dict[str, Any]:
-        """Write the table of classes in the background."""
-        self.background.classify()
+    def classify(self, also: Literal["report", "folders"] | None = None) -> dict[str, Any]:
+        """Write the table of classes in the background, and perhaps ``also`` a report or class folders."""
+        self.background.classify(also)
         return self._reply()
+
+    def report(self) -> Response:
+        """Return the report that was written last, as a download."""
+        if not (file := (self.background.classified or {}).get("report")) or not os.path.isfile(file):
+            raise HTTPException(404, "There is no report. Write it first.")
+        return FileResponse(file, media_type="text/html", filename=os.path.basename(file))
 
     def improve(self) -> dict[str, Any]:
         """Improve the encoder in the background, as the summary's ``improvement`` says, and then use it."""

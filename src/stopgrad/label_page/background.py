@@ -28,7 +28,7 @@ from stopgrad.jobs.labelling._improvement import REFITTED, replace_run
 from stopgrad.jobs.labelling._new_run import NewRun
 from stopgrad.jobs.labelling._pool import Task
 from stopgrad.jobs.labelling.checks import Forecast
-from stopgrad.jobs.labelling.commands import out_for
+from stopgrad.jobs.labelling.commands import beside, out_for
 from stopgrad.jobs.labelling.improving import compared, discard, finetuning, improvement_of, refitting
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.jobs.labelling.sampler import Estimate, Question
@@ -69,6 +69,7 @@ class Background:
         self.classified: dict[str, Any] | None = None
         self.improved: dict[str, Any] | None = None
         self._classified_from: object = None
+        self._also = self._written = frozenset[str]()
         self._cancel = Event()
         self._stop, self._retry, self._classify, self._improve = Event(), Event(), Event(), Event()
         self._failed = self._classify
@@ -94,9 +95,14 @@ class Background:
             self._thread.join()
         atexit.unregister(self.close)
 
-    def classify(self) -> None:
-        """Write the table as soon as the vectors allow, with the labels of that moment."""
+    def classify(self, also: str | None = None) -> None:
+        """Write the table as soon as the vectors allow, with the labels of that moment.
+
+        ``also`` is "report" or "folders". Once these are written, they are renewed with every table.
+        """
         self.classified, self._asked_for = None, self._two_classes()
+        waiting = self._also if self._classify.is_set() else self._written
+        self._also = waiting | {also} if also else waiting
         self._ask(self._classify)
 
     def improve(self) -> None:
@@ -359,6 +365,8 @@ class Background:
         call = partial(_classified, given.run, out, given.data, labels=work.table, device=given.device)
         try:
             check_result(out)
+            also = self._also
+            call = partial(call, **beside(out, also))
             if given.has_objects:
                 with DEVICE.for_background():
                     result = call(model=given.module)
@@ -369,6 +377,7 @@ class Background:
             self._failed = self._classify
             self._report(error)
             return
+        self._written = also
         if out != self.out and self.out.is_file():
             result["notes"].append(f"{self.out.name} was left as it is; the new classes are in {out.name}")
         if self._asked_for is asked_for:  # or else the button was pressed again, for other labels

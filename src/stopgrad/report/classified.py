@@ -142,10 +142,9 @@ def _shares(content: Content) -> str:
     classes = [one["name"] for one in _by_size(result) if one["name"] in counted_in]
     if content.way == "all" or not classes:
         return ""
-    without = f", without {', '.join(left_out)}" if (left_out := result.get("without")) else ""
     reading = (
-        f"The share of each class among the images of a {content.way}{without}. The bars are 95 % intervals, "
-        f"which include the classifier's errors. Each panel has its own scale. {SAVE}"
+        f"The share of each class among the images of a {content.way}{_without(result)}. The bars are 95 % "
+        f"intervals, which include the classifier's errors. Each panel has its own scale. {SAVE}"
     )
     drawn = classes[: MOST_POINTS // len(samples)]
     parts = [drawn[start : start + PANELS] for start in range(0, len(drawn), PANELS)]
@@ -163,6 +162,10 @@ def _shares(content: Content) -> str:
     ]
     listed = table(head, rows, range(1, len(head)))
     return f"{page}<details><summary>The numbers, in percent</summary>{listed}</details>"
+
+
+def _without(result: JsonObject) -> str:
+    return f" (without {', '.join(result['without'])})" if result["without"] else ""
 
 
 def _by_size(result: JsonObject) -> list[JsonObject]:
@@ -194,7 +197,7 @@ def _accuracy(content: Content) -> str:
         rows = [[escape(one["label"]), escape(one["predicted"]), f"{one['images']:,}"] for one in confusions]
         scored = "random images" if result["scored_on"] == "random" else "labelled images"
         page += "<h3>Most frequent confusions</h3>" + note(
-            f"Among the {scored}, each predicted without its own label. In the table, they have their labels."
+            f"Among the {scored}, each predicted without its own label. The result has their labels."
         )
         page += table(["label", "predicted as", "images"], rows, (2,))
     if batches := result.get("batches"):
@@ -222,7 +225,7 @@ def _class_table(result: JsonObject) -> str:
         "labelled": [f"{one['labels']:,}" for one in classes],
     }
     if whole and whole["classes"]:
-        columns["share, %"] = [_share(whole, one["name"]) for one in classes]
+        columns[f"share{escape(_without(result))}, %"] = [_share(whole, one["name"]) for one in classes]
     says = RANGES * (len(columns) > 3)
     if any(one["recall"] for one in classes):
         columns["recall"] = [one["recall"]["text"] if one["recall"] else "?" for one in classes]

@@ -11,6 +11,7 @@ import numpy as np
 from stopgrad.classifiers.labels import AUDITED, CHOSEN, CONFIRMED, RANDOM, Ints, lots_of
 from stopgrad.classifiers.trust import is_untested, untested_note
 from stopgrad.data.finding.data_names import path_of
+from stopgrad.data.sources.objects import PYTHON
 from stopgrad.data.thumbnails import small_jpegs
 from stopgrad.data.usual_names import counted
 from stopgrad.jobs.classifying._classification import Classification
@@ -47,8 +48,10 @@ def report_of(result: Classification) -> str:
     )
     methods = " ".join(_methods(result, entries, way, cited))
     name = last_name(path_of(settings) or settings.name)
+    if settings.name.partition(":")[0] == PYTHON:
+        name = "Images from Python"
     content = Content(
-        "Images" if settings.opened else name, entries, _sheets(result), way, dict(sorted(values.items())),
+        name, entries, _sheets(result), way, dict(sorted(values.items())),
         caveats, methods, sorted(map(reference, cited)), cited.bibtex,
     )  # fmt: skip
     return render(content)
@@ -168,9 +171,7 @@ def _about_figures(entries: Mapping[str, Any], way: str, cited: Citations) -> It
             "wherever the audit stops."
         )
     if entries["classes"] and way != ALL:
-        without = (
-            f" Images of {', '.join(entries['without'])} were not counted." if entries["without"] else ""
-        )
+        without = f" The shares leave out: {', '.join(entries['without'])}." if entries["without"] else ""
         if not entries["fitted"]:
             yield (
                 f"The share of each class in each {way} was estimated from the classifier's probabilities "

@@ -1,7 +1,8 @@
 """What `label` tells the user about the images, and the commands that come next."""
 
+import itertools
 import json
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -9,6 +10,7 @@ from stopgrad._utils.shell import quote
 from stopgrad.data.describe import crop_notes
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.jobs.classifying._own_tables import OwnTables, labels_name
+from stopgrad.jobs.classifying.class_folders import ClassFolders
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.labelling.improving import next_run
 from stopgrad.jobs.labelling.labelling import Labelling
@@ -42,6 +44,14 @@ def out_for(work: Labelling, wanted: Path) -> Path:
     record = work.record
     tables = OwnTables(work.folder, record.settings, record.own, record.images.part, labels_name(record))
     return tables.name_for(wanted)
+
+
+def beside(table: Path, wanted: Container[str]) -> dict[str, Any]:
+    """Return the arguments of `classify` for the ``wanted`` ones of "report" and "folders"."""
+    numbered = (table.with_name(f"{table.stem}-sorted{number or ''}") for number in itertools.count())
+    folders = next(place for place in numbered if ClassFolders(place, link=False).is_free())
+    places = {"report": table.with_suffix(".html"), "folders": folders}
+    return {name: place for name, place in places.items() if name in wanted}
 
 
 def classify_command(work: Labelling, out: Path) -> str:

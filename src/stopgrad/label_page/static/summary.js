@@ -1,7 +1,7 @@
 // What the labels amount to: accuracy, classes, and the next step.
 import { copier, make } from "../page.js";
 import { button, counted, note, number, redraw, sentence } from "./elements.js";
-import { store, viewAddress } from "./store.js";
+import { address, store, viewAddress } from "./store.js";
 
 const CONFUSIONS = 3; // that are listed
 const OPEN = 5; // skipped files that are listed without a click
@@ -44,12 +44,14 @@ function improvedOf({ says, runs }) {
   return [make("p", { textContent: says }), table(["encoder", "on new images", "random images right"], rows), ...missing];
 }
 
-function classifiedOf({ images, out, labels, classes, notes, headline, verdict, this_table: audit }, isOutdated) {
+function classifiedOf({ images, out, report, folders, labels, classes, notes, headline, verdict, this_table: audit }, isOutdated) {
   if (isOutdated) return [note(`The labels, the images or the encoder have changed since ${out} was written. Write it again.`)];
   let accuracy = headline ? ` On new images like these, the accuracy is ${headline}.` : ` ${verdict}`;
   if (audit?.audited || audit?.stage === "done") accuracy = ` This table is ${audit.text}.`;
   const textContent = `${number(images)} images are in ${out}, from ${number(labels)} labels.${accuracy}`;
-  return [make("p", { textContent }), classTable(classes ?? [], "images"), ...notes.map(sentence)];
+  const download = make("a", { href: address("report"), target: "_self", download: "", textContent: "Download the report" });
+  const others = [report && make("p", {}, `The report is ${report}. `, download), folders && make("p", {}, `The class folders are in ${folders}.`)];
+  return [make("p", { textContent }), ...others.filter(Boolean), classTable(classes ?? [], "images"), ...notes.map(sentence)];
 }
 
 export class Summary {
@@ -64,10 +66,12 @@ export class Summary {
     ));
     this.improve = button("Improve the encoder", "", () => { this.offer.hidden = false; });
     this.write = button("Write classes.csv", "", () => store.change("classify"), { className: "main" });
+    this.others = [["Write a report", "report"], ["Copy into class folders", "folders"]]
+      .map(([words, also]) => button(words, "", () => store.change("classify", {}, undefined, { also })));
     const copy = copier("Copy the command", () => store.summary.command);
     this.element = make(
       "div", { hidden: true }, this.figures, this.skipped, make("h2", { textContent: "Classify all images" }),
-      make("div", { className: "buttons" }, this.write, this.improve), this.offer, this.improved, this.written,
+      make("div", { className: "buttons" }, this.write, ...this.others, this.improve), this.offer, this.improved, this.written,
       make("details", {}, make("summary", { textContent: "As a command" }), this.command, copy),
     );
   }
@@ -89,7 +93,7 @@ export class Summary {
     redraw(this.written, [classifying, classified, outdated], () => (classifying
       ? [note("The table is written in the background. Keep stopgrad running.")]
       : classified ? classifiedOf(classified, outdated) : []));
-    this.write.disabled = store.classes.length < 2;
+    for (const one of [this.write, ...this.others]) one.disabled = store.classes.length < 2;
     this.improve.disabled = this.write.disabled || improving;
     this.improve.hidden = !improvement;
   }
