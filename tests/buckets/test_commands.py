@@ -132,6 +132,10 @@ def test_classes_are_those_of_the_folder_and_an_edited_table_is_kept(bucket, run
     assert [bucket.get(key) for key in bucket.objects if ".bak" in key] == [b"edited"]
     with pytest.raises(UsageError, match="your table of labels"):
         sg.classify(run, Path(labels), url, labels=labels)
+    sg.classify(run, data=url, labels=labels, report=f"{bucket.url}/r.html", folders="sorted")
+    assert bucket.get("r.html").count(b"data:image/jpeg") == 18
+    (copy,), (original,) = Path("sorted/y").glob("*0001.png"), few_photos.rglob("0001.png")
+    assert copy.read_bytes() == original.read_bytes()
 
 
 def test_scenes(bucket, run, check, tmp_path, monkeypatch):

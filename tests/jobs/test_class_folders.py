@@ -152,7 +152,9 @@ def test_folders_inside_the_images_do_not_become_input(originals):
 
 def test_bad_targets_are_refused(originals):
     sort()
+    sort(None, "links", data="sorted", classifier="run", link=True)
     refused = [
+        ({"data": "links", "labels": None, "classifier": "run"}, "read from there"),
         ({"folders": "photos/mon"}, "other content"),
         ({"folders": "photos/mon/0.png"}, "other content"),
         ({"folders": "s3://bucket/sorted"}, "cannot write to a URL"),
@@ -177,6 +179,27 @@ def test_the_files_of_an_archive_are_copied_out(originals):
     assert files_in("unpacked") == {
         name.replace("/", "/shard-0.tar_"): content for name, content in expected(originals).items()
     }
+
+
+def test_the_files_of_an_images_channels_stay_together(originals):
+    sort()
+    Path("plate").mkdir()
+    for at, name in enumerate(IDS):
+        for channel, band in zip("rgb", Image.open(f"photos/{name}").split(), strict=True):
+            band.save(f"plate/{at}_{channel}.png")
+    sort(None, "wells", data={"name": "plate", "channel_files": "r,g,b"}, classifier="run")
+    plate = files_in("plate")
+    assert files_in("wells") == {
+        f"{('dark', 'light')[int(name[0]) % 2]}/{name}": plate[name] for name in plate
+    }
+
+
+def test_arrays_from_python_are_written_as_pictures(originals):
+    sort()
+    arrays = np.stack([np.asarray(Image.open(f"photos/{name}")) for name in IDS])
+    sort(None, "arrays", data=sg.Images(arrays, axes="NHWC"), classifier="run", report="arrays.html")
+    for at, array in enumerate(arrays):
+        np.testing.assert_array_equal(Image.open(f"arrays/{('dark', 'light')[at % 2]}/{at}.png"), array)
 
 
 @pytest.mark.parametrize(("dtype", "suffix"), [(np.uint8, "png"), (np.uint16, "tif")])

@@ -13,6 +13,7 @@ from stopgrad.methods.citations import NETWORKS, Citations
 from stopgrad.networks.hub import HUB
 from stopgrad.networks.patches import PATCHES
 from stopgrad.networks.weights import PRETRAINED
+from stopgrad.runs.lineage import relatives
 from stopgrad.stored.private_paths import without_paths
 from stopgrad.stored.run import Run, RunFolder
 
@@ -74,8 +75,10 @@ class Provenance:
 
     def _teacher(self, run: Run) -> str:
         about = run.summary.get("finetuned") or {}
-        for place in (run.folder.teacher_run, Path(about.get("from", ""))):
-            if about.get("teacher") and checksum_of_run(place) == about["teacher"]:
+        checksum = about.get("teacher") or about.get("asked", {}).get("RUN")
+        inner = (RunFolder(path).teacher_run for path in (run.path, run.path.parent))
+        for place in (*inner, Path(about.get("from", "")), *relatives(run.path)):
+            if checksum and checksum_of_run(place) == checksum:
                 return self._earlier(place)
         return " (an earlier stopgrad run, which is no longer available)"
 
@@ -92,7 +95,7 @@ class Provenance:
             name, known = weights.removeprefix(HUB), NETWORKS[weights]
             says = f"{known.title} ({name}; {self.cited(*known.papers)})"
         elif weights.startswith(HUB):
-            says = f"the pretrained network {(name := weights.removeprefix(HUB))}"
+            says = f"the pretrained network {(name := without_paths(weights).removeprefix(HUB))}"
         elif weights == PRETRAINED:
             says = f"timm's pretrained weights for {(name := str(model))}"
         elif os.path.isdir(weights) and RunFolder(Path(weights)).is_run():

@@ -265,10 +265,13 @@ def _free(name: str, taken: set[str], has_suffix: bool = True) -> str:
 
 
 def _folders_read(source: ImageSource) -> set[Path]:
-    """Return the local folder of the images, and those below it, which may be links to other places."""
+    """Return the local folder of the images, those below it, and those to which its links lead."""
     part, root = source.images.part, folder_of(source.settings)
-    folders = {os.path.dirname(part.store.path(part.row(row)) or "") for row in range(len(part))} - {""}
-    found = {Path(folder).absolute() for folder in folders if not in_bucket(folder)}
+    files = [
+        file for row in range(len(part)) if (file := part.store.path(part.row(row))) and not in_bucket(file)
+    ]
+    files += [os.path.realpath(file) for file in files if os.path.islink(file)]
+    found = {Path(folder).absolute() for folder in set(map(os.path.dirname, files))}
     if isinstance(root, Path):
         found |= {root, *(up for folder in found for up in folder.parents if up.is_relative_to(root))}
     return {folder.resolve() for folder in found}
