@@ -381,14 +381,14 @@ def test_duplicates_shows_whole_groups_with_scores_and_no_deleted_file(start):
 
 def test_a_search_shows_its_last_picture_and_keeps_it(start):
     page, held = start("search"), []
-    page.route("**/api/label/search*", lambda route: held.append(route))
+    page.route("**/api/label/example*", lambda route: held.append(route))
     for name in ("001.png", "002.png"):
         page.get_by_label("Picture").set_input_files(f"photos/{name}")
     expect(page.get_by_text("Searching …")).to_be_visible()
     until(page, lambda: len(held) == 2)
     for route in reversed(held):
         route.continue_()
-    page.unroute("**/api/label/search*")
+    page.unroute("**/api/label/example*")
     for _ in range(2):
         expect(page.locator("figcaption").first).to_have_text("1.00 002.png")
         expect(page.locator(".example img")).to_have_attribute("alt", "002.png")

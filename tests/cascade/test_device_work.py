@@ -46,7 +46,7 @@ def test_a_search_waits_for_the_batch_that_is_being_embedded(work, waves, monkey
     page.background.start()
     try:
         assert embedding.wait(300)
-        assert page._search(io.BytesIO((waves / "000.png").read_bytes()))
+        assert page.browsing._uploaded(io.BytesIO((waves / "000.png").read_bytes()))
     finally:
         page.background.close()
     assert len(most) >= 3

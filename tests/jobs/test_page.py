@@ -47,6 +47,11 @@ def open_page(run, labels=FILE, data=None):
     return page_of(Labelling.open(Inputs.open(run, data, labels, "cpu")), run)
 
 
+def best_match(page, file):
+    vectors = page.post("example", content=file).json()
+    return page.post("similar", json={"uploads": [vectors]}).json()["images"][0]
+
+
 @pytest.fixture
 def page(prepared_run):
     return open_page(prepared_run)
@@ -154,9 +159,9 @@ def test_every_band_of_a_tiff_is_visible_and_searched_by(tmp_path, monkeypatch, 
     whole, last = (Image.open(io.BytesIO(page.get(f"image?id=3.tif&band={band}").content)) for band in (0, 6))
     assert whole.mode == "RGB"
     assert np.corrcoef(np.ravel(last), tiles[3, 5].ravel())[0, 1] > 0.99
-    best = page.post("search", content=Path("tiles/3.tif").read_bytes()).json()[0]
+    best = best_match(page, Path("tiles/3.tif").read_bytes())
     assert (best["id"], best["similarity"]) == ("3.tif", 1)
-    assert page.post("search", content=b"no picture").status_code == 422
+    assert page.post("example", content=b"no picture").status_code == 422
 
 
 def test_the_button_solves_a_head_that_never_sees_the_random_sample(run, no_report):
@@ -298,7 +303,7 @@ def test_the_command_has_the_settings_of_the_images(tile_page):
 
 def test_a_tile_is_framed_within_its_surroundings(tile_page):
     page, scene = tile_page
-    ids = [one["id"] for one in page.get("similar", params={"id": page.get("next").json()[0]["id"]}).json()]
+    ids = page.get("map").json()["ids"]
     (name,) = (name for name in ids if parsed(name)[1:3] == (32, 32))
     shown = page.get("image", params={"id": name, "side": 96, "around": True}).content
     expected = scene[:, :96].copy()

@@ -16,7 +16,7 @@ import stopgrad as sg
 from stopgrad.errors import UsageError
 
 from .conftest import paint, rows_of
-from .test_page import open_page
+from .test_page import best_match, open_page
 
 
 @pytest.mark.parametrize("setting", [{"bands": "3,1,2"}, {"range": (0, 9000)}])
@@ -109,8 +109,8 @@ def test_the_named_channels_of_a_query_are_put_in_the_order_of_the_folder(run, p
     save("q.ome.tif", 4, [1, 2, 0])
     assert sg.search(run, "q.ome.tif", folder).matches[0] == {"id": "4.ome.tif", "similarity": 1}
     page, upload = open_page(run, data=folder), (tmp_path / "q.ome.tif").read_bytes()
-    assert page.post("search", content=upload).json()[0] == {"id": "4.ome.tif", "similarity": 1}
-    refused = page.post("search", content=upload.replace(b'"RFP"', b'"Cy5"'))
+    assert best_match(page, upload).items() >= {"id": "4.ome.tif", "similarity": 1}.items()
+    refused = page.post("example", content=upload.replace(b'"RFP"', b'"Cy5"'))
     assert "but needs" in refused.json()["detail"]
     for length in (3, 6, 9, 40, 300):
-        assert page.post("search", content=upload[:length]).status_code == 422
+        assert page.post("example", content=upload[:length]).status_code == 422

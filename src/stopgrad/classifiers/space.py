@@ -78,6 +78,11 @@ class Space:
         self.reach = _reach(cosines[joined], self._attached[joined])
         self._scale = self._scale_reach()
 
+    @property
+    def attached(self) -> tuple[Tensor, Tensor]:
+        """The places of each image's nearest anchors, and their weights; (N, `ATTACHED`) each."""
+        return self._attached, self._weights
+
     def with_locality(self, locality: float) -> "Space":
         """Return the same space with another kernel."""
         other = copy.copy(self)

@@ -25,9 +25,18 @@ def samples_of(
     embedded: EmbeddedImages, groups: Sequence[str | None] | None, batches: Sequence[str | None] | None = None
 ) -> dict[str, list[str]]:
     """Name the sample of each image, in each way that divides the images into two parts or more."""
-    scenes = embedded.positions.get("file", [])
+    return divisions(embedded.ids, embedded.positions.get("file", []), groups, batches)
+
+
+def divisions(
+    ids: list[str],
+    scenes: list[str],
+    groups: Sequence[str | None] | None,
+    batches: Sequence[str | None] | None,
+) -> dict[str, list[str]]:
+    """Do `samples_of` for images that need no vectors. Only tiles have ``scenes``."""
     ways = {
-        "subfolder": [dirname(name) or "." for name in scenes or embedded.ids],
+        "subfolder": [dirname(name) or "." for name in scenes or ids],
         "scene": scenes,
         "group": [name or "" for name in groups or []],
         "batch": [name or "" for name in batches or []],

@@ -1,10 +1,9 @@
 """The API of the page "Label". An image is named by its id, which is looked up and never used as a path."""
 
 import hashlib
-import io
 import os
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import contextmanager
 from threading import Lock
 from typing import Annotated, Any, Literal
@@ -13,16 +12,12 @@ import torch
 from fastapi import APIRouter, Depends, Header, HTTPException, Query, Request, Response
 from fastapi.responses import FileResponse
 from pydantic import BaseModel, Field
-from starlette.concurrency import run_in_threadpool
-from torch import Tensor
 
 from stopgrad.classifiers.labels import AUDITED, CONFIRMED, DIRECTED, Entry
 from stopgrad.classifiers.sample_shares import counted_classes
-from stopgrad.data.decoding.decode import UnreadableImage, read_image
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.thumbnails import pixels_at, thumbnail
 from stopgrad.data.tiles._surroundings import surroundings
-from stopgrad.embedding.single import cheap_vector_of, vector_of
 from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying._own_tables import CLASSES
 from stopgrad.jobs.counts import ALL, main_way, samples_of
@@ -34,18 +29,14 @@ from stopgrad.jobs.labelling.figures import assess
 from stopgrad.jobs.labelling.improving import improvement_of
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.jobs.labelling.sampler import Question
-from stopgrad.jobs.searching import query_reading
 from stopgrad.label_page.background import PAUSE, Background
-from stopgrad.label_page.device_lock import DEVICE
+from stopgrad.label_page.browsing import Browsing
 from stopgrad.label_page.framed import framed
+from stopgrad.label_page.replies import GRID, described, reading, row_named
 from stopgrad.labels.tracking.table import Conflict
 
-GRID = 24
-"""Number of images that are shown together."""
 RECENT = 8
 """Number of images in a strip."""
-LARGEST = 2**28
-"""Bytes of a picture to search by, at most."""
 
 
 class Change(BaseModel):
@@ -111,6 +102,7 @@ class LabelPage:
 
     def __init__(self, work: Labelling) -> None:
         self.background, self.editor, self._slow = Background(work, CLASSES.absolute()), Editor(), Lock()
+        self.browsing = Browsing(lambda: self.work, self.editor)
         self._groups: tuple[object, list[dict[str, Any]]] | None = None
         self._threads = torch.get_num_threads()
         data = work.record.settings
@@ -125,15 +117,17 @@ class LabelPage:
     def router(self) -> APIRouter:
         """Return the routes, each named as its method."""
         router, in_place = APIRouter(tags=["label"]), Depends(self._in_place)
+        browsing = self.browsing
         for always in (self.state, self.progress):
             router.add_api_route(f"/{always.__name__}", always)
-        showing = (self.next, self.recent, self.disputed, self.image, self.similar, self.duplicates)
-        for reading in (self.summary, self.report, *showing):
-            router.add_api_route(f"/{reading.__name__}", reading, dependencies=[in_place])
+        showing = (self.next, self.recent, self.disputed, self.image, self.duplicates, *browsing.getting)
+        for route in (self.summary, self.report, *showing):
+            router.add_api_route(f"/{route.__name__}", route, dependencies=[in_place])
         editing = (self.labels, self.rename, self.undo, self.redo, self.settle, self.restored)
         working = (self.improve, self.cancel, self.classify, self.retry)
         checking = (self.goal, self.check, self.shares, self.directed)
-        for posted in (*editing, *working, *checking, self.images, self.grid, self.members, self.search):
+        finding = (self.images, self.grid, self.members, *browsing.posting)
+        for posted in (*editing, *working, *checking, *finding):
             checks = [Depends(self._same_table), *[in_place] * (posted != self.retry)]
             router.add_api_route(f"/{posted.__name__}", posted, methods=["POST"], dependencies=checks)
         return router
@@ -223,7 +217,7 @@ class LabelPage:
         work = self.work
         with self._one_thread():
             found = offers.skipped_images(work) if skipped else offers.next_images(work, only_random)
-        return _described(work, {row: {"asked": asked, "suggestion": name} for row, asked, name in found})
+        return described(work, {row: {"asked": asked, "suggestion": name} for row, asked, name in found})
 
     def grid(self, wanted: Wanted) -> list[dict[str, Any]]:
         """Return images that seem to be of one class. Nothing is saved."""
@@ -232,7 +226,7 @@ class LabelPage:
         refused = [row_of[name] for name in self.editor.refused(wanted.name) if name in row_of]
         with self._one_thread():
             rows = offers.likely_members(work, wanted.name, refused, GRID)
-        return _described(work, {row: {} for row in rows.tolist()})
+        return described(work, {row: {} for row in rows.tolist()})
 
     def goal(self, goal: Goal) -> dict[str, Any]:
         """Name the accuracy that the table of classes is to have. It is kept with the labels."""
@@ -244,7 +238,7 @@ class LabelPage:
         work = self.work
         stage, rows, name = work.checker.next_round(GRID)
         asked = AUDITED if name is None else CONFIRMED
-        images = _described(work, {row: {"asked": asked} for row in rows})
+        images = described(work, {row: {"asked": asked} for row in rows})
         return {"stage": stage, "name": name, "images": images}
 
     def shares(self, wanted: Samples) -> dict[str, Any]:
@@ -260,7 +254,7 @@ class LabelPage:
         """Return a few random images of the samples with the widest intervals."""
         work = self.work
         found = work.sampler.offers(_question(work, wanted)[0])
-        return _described(work, {row: {"asked": asked} for row, asked, _ in found})
+        return described(work, {row: {"asked": asked} for row, asked, _ in found})
 
     def members(self, wanted: Reviewed) -> dict[str, Any]:
         """Return images of a class, the likeliest errors first. Nothing is saved."""
@@ -269,19 +263,19 @@ class LabelPage:
             members = offers.members(work, wanted.name, wanted.predicted)
         members.sort(key=lambda member: work.record.ids[member.row] != wanted.first)
         shown = {one.row: {"asked": one.asked, "instead": one.instead} for one in members[: wanted.count]}
-        return {"total": len(members), "images": _described(work, shown)}
+        return {"total": len(members), "images": described(work, shown)}
 
     def disputed(self) -> list[dict[str, Any]]:
         """Return some images whose row an editor has changed too, each with the page's ``answer``."""
         work = self.work
         some = list(work.record.disputed().items())[:RECENT]
-        return _described(work, {row: {"answer": entry.label} for row, entry in some})
+        return described(work, {row: {"answer": entry.label} for row, entry in some})
 
     def labels(self, changes: list[Change]) -> dict[str, Any]:
         """Save answers, all or none. The reply comes once they are on the disk."""
         work = self.work
         for change in changes:
-            _row(work, change.id)
+            row_named(work, change.id)
         with _conflicts():
             return self._reply(self.editor.answer(work, [Answer(**dict(change)) for change in changes]))
 
@@ -320,8 +314,8 @@ class LabelPage:
         With ``around``, a tile is shown in a frame, within its surroundings.
         """
         work = self.work
-        part, row = work.record.images.part, _row(work, id)
-        with _reading(id), self._one_thread():
+        part, row = work.record.images.part, row_named(work, id)
+        with reading(id), self._one_thread():
             scene = surroundings(part, row) if around else None
             pixels, box = scene or (pixels_at(part, row, side), None)
             if not 0 <= band <= len(pixels):
@@ -331,29 +325,6 @@ class LabelPage:
                 thumbnail(shown, side, stretch=stretch) if box is None else framed(shown, box, side, stretch)
             )
         return Response(png, media_type="image/png")
-
-    def similar(self, id: str) -> list[dict[str, Any]]:
-        """Return the images that are most similar to one of them, among those that have a vector."""
-        work = self.work
-        pool, row = work.pool, _row(work, id)
-        if row in pool.rows:
-            place = pool.rows.searchsorted(row)
-            queries = [pool.vectors[place]]
-            if pool.cheap is not None and pool.cheap.known[place]:
-                queries.append(pool.cheap.vectors[place])
-            return _matches(work, queries)
-        with _reading(id):
-            pixels = torch.from_numpy(work.record.images.part.decode(row))
-        return _matches(work, _queries(work, pixels))
-
-    async def search(self, request: Request) -> list[dict[str, Any]]:
-        """Return the images that are most similar to the file in the request's body."""
-        file = io.BytesIO()
-        async for piece in request.stream():
-            file.write(piece)
-            if file.tell() > LARGEST:
-                raise HTTPException(413, f"The picture is larger than {LARGEST >> 20} MB.")
-        return await run_in_threadpool(self._search, file)
 
     def duplicates(self, request: Request) -> list[dict[str, Any]]:
         """Return the groups of copies with their ``images``, once all images have a vector."""
@@ -386,15 +357,7 @@ class LabelPage:
                 "answer": answer.label,
                 "refuses": edit.refused.get(name),
             }
-        return self._reply(said, images=_described(work, shown), suggested=edit.suggested)
-
-    def _search(self, file: io.BytesIO) -> list[dict[str, Any]]:
-        work = self.work
-        with _reading("The picture cannot be read"):
-            reading = query_reading(work.source, file)
-            file.seek(0)
-            pixels = torch.from_numpy(read_image(file, reading))
-        return _matches(work, _queries(work, pixels))
+        return self._reply(said, images=described(work, shown), suggested=edit.suggested)
 
     @contextmanager
     def _one_thread(self) -> Iterator[None]:
@@ -414,23 +377,6 @@ class LabelPage:
             raise HTTPException(403, "Not saved: this page was opened for other labels. Reload it.")
 
 
-def _row(work: Labelling, name: str) -> int:
-    if name not in work.record.row_of:
-        raise HTTPException(404, "There is no image of this name.")
-    return work.record.row_of[name]
-
-
-def _described(work: Labelling, rows: Mapping[int, dict[str, Any]]) -> list[dict[str, Any]]:
-    """Describe images, each with some more entries. Those that cannot be shown any more are left out."""
-    labels, ids = work.record.read().labels, work.record.ids
-    names = (*labels.classes, "")
-    return [
-        {"id": ids[row], "stamp": stamp, "label": names[labels.index[row]], **more}
-        for row, more in rows.items()
-        if (stamp := work.stamp(row)) and row not in work.pool.unreadable
-    ]
-
-
 def _question(work: Labelling, wanted: Samples) -> tuple[Question, list[str]]:
     """Return what can be asked, and the ways to divide the folder. Classes may have gone since the choice."""
     known, pool = work.record.read(), work.pool
@@ -445,30 +391,13 @@ def _question(work: Labelling, wanted: Samples) -> tuple[Question, list[str]]:
 
 
 def _named(work: Labelling, ids: list[str]) -> list[dict[str, Any]]:
-    return _described(work, {work.record.row_of[name]: {} for name in ids if name in work.record.row_of})
+    return described(work, {work.record.row_of[name]: {} for name in ids if name in work.record.row_of})
 
 
 def _members_of(work: Labelling, group: dict[str, Any]) -> list[dict[str, Any]]:
     rows = map(work.record.row_of.__getitem__, group["ids"])
     about = zip(rows, group["splits"], group["scores"], strict=True)
-    return _described(work, {row: {"split": split, "score": score} for row, split, score in about})
-
-
-def _queries(work: Labelling, pixels: Tensor) -> list[Tensor]:
-    """Return a picture's vectors of each kind that the pool has, so that its copies always come first."""
-    loaded, cheap = work.source.loaded, work.supply.cheap
-    with DEVICE.for_request():
-        full = vector_of(loaded, pixels)
-        return [full] if cheap is None else [full, cheap_vector_of(loaded, cheap.head, pixels)]
-
-
-def _matches(work: Labelling, queries: list[Tensor]) -> list[dict[str, Any]]:
-    pool, best = work.pool, dict[int, float]()
-    for query in queries:
-        for at, cosine in pool.space.index.search(query, GRID):
-            best[at] = max(cosine, best.get(at, -1.0))
-    found = sorted(best.items(), key=lambda match: -match[1])[:GRID]
-    return _described(work, {int(pool.rows[at]): {"similarity": round(cosine, 4)} for at, cosine in found})
+    return described(work, {row: {"split": split, "score": score} for row, split, score in about})
 
 
 @contextmanager
@@ -477,11 +406,3 @@ def _conflicts() -> Iterator[None]:
         yield
     except Conflict as error:
         raise HTTPException(409, str(error)) from error
-
-
-@contextmanager
-def _reading(what: str) -> Iterator[None]:
-    try:
-        yield
-    except UnreadableImage as error:
-        raise UsageError(f"{what}: {error}") from error

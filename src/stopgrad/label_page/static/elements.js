@@ -1,5 +1,6 @@
 // Images of the folder, small and enlarged, and the buttons and words around them.
 import { make } from "../page.js";
+import { explanation, isBlind } from "./explanation.js";
 import { address, store, viewAddress } from "./store.js";
 
 const CONTROL = navigator.platform.startsWith("Mac") ? "⌘" : "Ctrl+";
@@ -83,9 +84,9 @@ export function enlarge(image) {
       "div", { className: "buttons" }, button("Close", "Escape", close),
       make("label", { hidden: bands === 1 }, "Band ", band), make("label", {}, contrast, " More contrast"),
       make("label", { hidden: !tiled }, around, " Surroundings"),
-      make("a", { href: viewAddress("search", { id }), textContent: "Similar images" }),
+      make("a", { href: viewAddress("search", { id }), textContent: "Similar images", hidden: isBlind(image) }),
     ),
-    large, note(id),
+    large, explanation(image), note(id),
   );
   dialog.onchange = () => {
     large.src = picture(image, 2048, { band: band.value, stretch: contrast.checked, around: around.checked }).src;

@@ -4,6 +4,9 @@ import { Check } from "./check.js";
 import { button } from "./elements.js";
 import { Grid } from "./grid.js";
 import { listenToKeys } from "./keys.js";
+import { MapTab } from "./map.js";
+import { More } from "./more.js";
+import { Poor } from "./poor.js";
 import { Progress } from "./progress.js";
 import { Questions } from "./questions.js";
 import { Review } from "./review.js";
@@ -20,7 +23,10 @@ const VIEWS = [
   ["check", "Check", Check],
   ["shares", "Shares", Shares],
   ["review", "Review", Review],
+  ["map", "Map", MapTab],
   ["search", "Search", Search],
+  ["more", "Find more", More],
+  ["poor", "Blank and blurred", Poor],
   ["duplicates", "Duplicates", Duplicates],
 ];
 

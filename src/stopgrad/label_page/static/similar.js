@@ -1,49 +1,79 @@
-// Search by picture, and groups of duplicates.
+// Search by pictures, and groups of duplicates.
 import { make } from "../page.js";
-import { button, counted, labelLink, tile } from "./elements.js";
+import { Batch, write } from "./batch.js";
+import { button, counted, labelLink, picture, redraw, tile } from "./elements.js";
 import { store } from "./store.js";
 import { View } from "./view.js";
 
 const GROUPS = 30; // shown at a time
+const EXAMPLES = 24; // their names must fit into the address
 
 const captioned = (image, words) => tile(image, words, ...(image.label ? [" ", labelLink(image)] : []));
 
-export class Search extends View {
+/** A file is sent again only if the encoder may have changed. */
+async function vectorsOf(upload) {
+  const { version } = store.state;
+  if (upload.version !== version) Object.assign(upload, { vectors: await store.post("example", upload.file), version });
+  return upload.vectors;
+}
+
+export class Search extends Batch {
+  examples = { ids: [], uploads: [] }; // as the address names them
+
   constructor(query) {
     super(query);
-    this.tiles = make("div", { className: "tiles" });
     this.example = make("div", { className: "example" });
-    const file = make("input", { type: "file" });
+    const file = make("input", { type: "file", multiple: true });
     file.onchange = () => {
-      if (!file.files.length) return;
-      store.error = "";
-      this.remember({ id: "", upload: store.uploads.push({ file: file.files[0], preview: URL.createObjectURL(file.files[0]) }) });
-      this.load();
+      const uploads = [...file.files].map((one) => store.uploads.push({ file: one, preview: URL.createObjectURL(one) }));
+      if (uploads.length) this.searchBy([], uploads);
     };
-    this.element.append(make("div", { className: "buttons" }, this.example, make("label", {}, "Picture ", file)), this.tiles);
+    this.add = button("Add the ticked to the examples", "", () => {
+      this.searchBy([...this.examples.ids, ...this.ticked.map(({ id }) => id)], this.examples.uploads);
+    });
+    this.choices.append(this.example, make("label", {}, "Pictures ", file));
+    this.place.before(this.add);
   }
 
-  async fetch() {
-    const id = this.query.get("id"), upload = store.uploads[this.query.get("upload") - 1], name = id ?? upload?.file.name;
-    if (name !== this.name || upload !== this.upload) this.tiles.replaceChildren();
-    Object.assign(this, { name, upload });
-    this.heading.textContent = name ? `Similar to ${name}` : "Search by picture";
-    this.example.replaceChildren();
-    if (!name) return undefined;
-    this.about.textContent = "Searching …";
-    // a browser cannot show every format that the server reads
-    if (upload) this.example.append(make("img", { src: upload.preview, alt: name, onerror: ({ target }) => target.remove() }));
-    return id ? store.get("similar", { id }) : store.post("search", upload.file);
+  searchBy(ids, uploads) {
+    store.error = "";
+    const distinct = [...new Set(ids)];
+    if (distinct.length + uploads.length > EXAMPLES) return store.refuse(`A search takes up to ${EXAMPLES} examples. “Find more” uses all labels of a class.`);
+    for (const [key, values] of [["id", distinct], ["upload", uploads]]) {
+      this.query.delete(key);
+      for (const value of values) this.query.append(key, value);
+    }
+    return this.restart({});
   }
 
-  show(found = []) {
-    const isPartial = found.length && !store.state.complete;
-    this.about.textContent = isPartial ? "Among the images that are ready." : "Choose a file, or enlarge any image and follow “Similar images”.";
-    this.tiles.replaceChildren(...found.map((one) => captioned(one, `${one.similarity.toFixed(2)} ${one.id}`)));
+  caption({ similarity, id }) {
+    return `${similarity.toFixed(2)} ${id}`;
   }
 
-  changedOutside({ labels }) {
-    if (labels) this.load();
+  async find(start) {
+    const ids = this.query.getAll("id"), uploads = this.query.getAll("upload").filter((one) => store.uploads[one - 1]);
+    this.examples = { ids, uploads };
+    store.emit("change");
+    if (!ids.length && !uploads.length) return undefined;
+    return store.post("similar", { ids, uploads: await Promise.all(uploads.map((one) => vectorsOf(store.uploads[one - 1]))), start });
+  }
+
+  draw() {
+    super.draw();
+    const { ids, uploads } = this.examples, names = [...ids, ...uploads.map((one) => store.uploads[one - 1].file.name)];
+    redraw(this.example, this.examples, () => [
+      ...ids.map((id) => picture({ id, stamp: store.state.listing })),
+      // a browser cannot show every format that the server reads
+      ...uploads.map((one, at) => make("img", { src: store.uploads[one - 1].preview, alt: names[ids.length + at] })),
+    ].map((image, at) => button(image, "", () => {
+      this.searchBy(ids.filter((_, own) => own !== at), uploads.filter((_, own) => ids.length + own !== at));
+    }, { title: "Remove this example", ariaLabel: `Remove the example ${names[at]}` })));
+    let about = "Choose one file or several, or enlarge any image and follow “Similar images”.";
+    if (this.shown.images.length) about = `${store.state.complete ? "" : "Among the images that are ready. "}${this.advice}`;
+    else if (names.length && this.isLoading) about = "Searching …";
+    write(this.heading, names.length ? `Similar to ${names.length > 1 ? `${names.length} examples` : names[0]}` : "Search by picture");
+    write(this.about, about);
+    this.add.disabled = !this.ticked.length;
   }
 }
 

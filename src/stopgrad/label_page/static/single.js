@@ -118,7 +118,7 @@ export class Single extends View {
     const words = isOfSkipped ? "Back to new images" : `Show ${counted(skipped ?? 0, "skipped image")}`;
     redraw(this.skipped, words, () => [words]);
     this.answers.draw(now?.suggestion);
-    const recent = store.summary?.recent ?? [];
+    const recent = (store.summary?.recent ?? []).filter(({ id }) => id !== now?.id); // its label from a grid would be a hint
     redraw(this.recent, recent, () => recent.map((one) => tile(one, one.label ? labelLink(one) : "(no label)")));
   }
 

@@ -1,6 +1,7 @@
 // What the labels amount to: accuracy, classes, and the next step.
 import { copier, make } from "../page.js";
 import { button, counted, note, number, redraw, sentence } from "./elements.js";
+import { moreLink } from "./more.js";
 import { address, store, viewAddress } from "./store.js";
 
 const CONFUSIONS = 3; // that are listed
@@ -12,7 +13,7 @@ const table = (head, rows) => make("table", {}, make("thead", {}, row("th", ...h
 function classTable(classes, count) {
   const columns = ["share", "recall"].filter((column) => classes.some((one) => one[column]));
   const rows = classes.map((one) => [
-    make("a", { href: viewAddress("review", { name: one.name }), textContent: one.name }), number(one[count]),
+    make("span", {}, make("a", { href: viewAddress("review", { name: one.name }), textContent: one.name }), " ", moreLink(one.name)), number(one[count]),
     ...columns.map((column) => one[column]?.text ?? "?"),
   ]);
   return make("div", { className: "tall", tabIndex: 0, hidden: !rows.length }, table(["class", count, ...columns], rows));

@@ -1,0 +1,49 @@
+"""Search the pool of a labelling: by examples, or for more of a class. Rows are the folder's."""
+
+from collections.abc import Collection, Sequence
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from stopgrad.classifiers.neighbours import unit
+from stopgrad.classifiers.retrieval import more_of
+from stopgrad.embedding.single import cheap_vector_of, vector_of
+from stopgrad.jobs.labelling._pool import Pool
+from stopgrad.jobs.labelling.labelling import Labelling
+
+
+def example_from(work: Labelling, pixels: Tensor) -> Tensor:
+    """Return a picture's vectors (K, D) of each kind that the pool has, so that its copies come first."""
+    loaded, cheap = work.source.loaded, work.supply.cheap
+    full = vector_of(loaded, pixels)
+    return full[None] if cheap is None else torch.stack([full, cheap_vector_of(loaded, cheap.head, pixels)])
+
+
+def example_in(pool: Pool, row: int) -> Tensor:
+    """Do `example_from` for an image of the pool."""
+    place = pool.rows.searchsorted(row)
+    if pool.cheap is not None and pool.cheap.known[place]:
+        return torch.stack([pool.vectors[place], pool.cheap.vectors[place]])
+    return pool.vectors[place][None]
+
+
+def similar_to(pool: Pool, examples: Sequence[Tensor], start: int, count: int) -> dict[int, float]:
+    """Return ``count`` rows from the rank ``start`` on, with their mean cosine to the examples."""
+    index = pool.space.index
+    cosines = (unit(torch.cat(list(examples)), index.mean) @ index.units.T).split(list(map(len, examples)))
+    mean = torch.stack([kinds.amax(0) for kinds in cosines]).mean(0)
+    places = mean.argsort(descending=True, stable=True)[start : start + count]
+    return dict(zip(pool.rows[places.numpy()].tolist(), mean[places].tolist(), strict=True))
+
+
+def more_members(
+    work: Labelling, name: str, refused: Collection[str], withheld: Collection[int], count: int
+) -> list[int]:
+    """Do `more_of`, with the ids of the ``refused`` images. The ``withheld`` rows are left out."""
+    pool, row_of = work.pool, work.record.row_of
+    places = np.flatnonzero(np.isin(pool.rows, [row_of[image] for image in refused if image in row_of]))
+    found = more_of(
+        pool.space.units, work.record.read().take(pool.rows).labels, name, places, count + len(withheld)
+    )
+    return [row for row in pool.rows[found].tolist() if row not in withheld][:count]

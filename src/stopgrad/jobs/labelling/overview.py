@@ -1,0 +1,81 @@
+"""What the classifier says about any image of a pool, and why. Shapes: P images of the pool, T classes."""
+
+from functools import cached_property
+from typing import NamedTuple
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from stopgrad.classifiers.classifier import fit_from
+from stopgrad.classifiers.held_out import HeldOut, hold_out
+from stopgrad.classifiers.model import lead
+from stopgrad.classifiers.neighbours import nearest
+from stopgrad.jobs.counts import divisions, main_way
+from stopgrad.jobs.labelling._pool import Pool
+from stopgrad.jobs.labelling._preview import can_fit
+from stopgrad.labels.record.known import KnownLabels
+from stopgrad.labels.record.record import Record
+
+AT_ONCE = 8192
+
+
+class Guesses(NamedTuple):
+    """Each image's label or else its likeliest class, as ``index`` (P,) into ``classes``, or -1.
+
+    The ``confidence`` (P,) is NaN for images that have a label, or no class.
+    """
+
+    classes: tuple[str, ...]
+    index: Tensor
+    confidence: Tensor
+
+
+class Overview:
+    """The classifier of a ``pool`` with the labels that are ``known``. It is fitted at its first use."""
+
+    def __init__(self, pool: Pool, known: KnownLabels) -> None:
+        self.pool, self.known, self._inside = pool, known, known.take(pool.rows)
+
+    @cached_property
+    def guesses(self) -> Guesses:
+        """The classes of all images."""
+        labels, held = self._inside.labels, self._held
+        index, is_open = torch.from_numpy(labels.index), torch.from_numpy(~labels.known)
+        if held is None:
+            return Guesses(labels.classes, index, torch.full(index.shape, torch.nan))
+        batches = torch.arange(len(index)).split(AT_ONCE)
+        scores = torch.cat([held.solution.scores(held.space, places) for places in batches])
+        confidence = fit_from(labels, held).confidence(lead(scores)).where(is_open, torch.nan)
+        return Guesses(labels.classes, scores.argmax(1).where(is_open, index), confidence)
+
+    def likeliest(self, place: int) -> list[str]:
+        """Return the best class of an image and the second-best, without regard to its own label."""
+        if (held := self._held) is None:
+            return []
+        own = held.scores[held.rows == place]
+        scores = own if len(own) else held.solution.scores(held.space, torch.tensor([place]))
+        return [self._inside.labels.classes[number] for number in scores[0].topk(2).indices.tolist()]
+
+    def nearest_labelled(self, place: int, count: int) -> dict[int, float]:
+        """Return the cosines of the most similar other images with a label, by their rows in the folder."""
+        units, others = self.pool.space.units, np.setdiff1d(np.flatnonzero(self._inside.labels.known), place)
+        if not len(others):
+            return {}
+        cosines, found = nearest(units[place][None], units[others], count)
+        return dict(zip(self.pool.rows[others[found[0].numpy()]].tolist(), cosines[0].tolist(), strict=True))
+
+    @cached_property
+    def _held(self) -> HeldOut | None:
+        inside = self._inside
+        if inside.values is not None or not can_fit(self.pool.rows, self.known):
+            return None
+        return hold_out(self.pool.space, inside.labels, ~inside.learned, inside.groups)
+
+
+def sample_names(record: Record) -> list[str]:
+    """Return the sample of each image of the folder, as in the shares of `classify`; "" if there are none."""
+    known, ids = record.read(), record.ids
+    scenes = np.asarray(record.images.part.positions(np.arange(len(ids))).get("file", [])).tolist()
+    ways = divisions(ids, scenes, known.group_names, known.batches)
+    return ways.get(main_way(ways), [""] * len(ids))

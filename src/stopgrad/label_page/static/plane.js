@@ -1,0 +1,197 @@
+// The canvas of the map: dots and pictures, zooming, and the lasso.
+import { make } from "../page.js";
+import { picture } from "./elements.js";
+
+const PICTURE = 42, CELL = 62; // px of a picture, and of the square that holds at most one
+const CLICK = 5, REACH = 20; // px that a click may move, and may lie from an image
+const DEEPEST = 14; // each level zooms in by the square root of 2
+const KEPT = 2000; // pictures
+
+/** Whether a point lies within a polygon, by the even-odd rule. */
+function isInside(x, y, polygon) {
+  let inside = false, [px, py] = polygon.at(-1);
+  for (const [qx, qy] of polygon) {
+    if ((qy > y) !== (py > y) && x < qx + ((px - qx) * (y - qy)) / (py - qy)) inside = !inside;
+    [px, py] = [qx, qy];
+  }
+  return inside;
+}
+
+/** Images are known by their places in the lists of the `map`. The map also keeps its `view` and its `pictures`. */
+export class Plane {
+  element = make("canvas", { role: "img", ariaLabel: "Map of the images. The list “Open a cluster” leads to the same images." });
+  colours = { index: [], list: [] };
+  hasPictures = true;
+  #base = make("canvas"); // all but the lasso and the highlight
+  #shown = []; // the images that have a picture
+  #drag = null;
+  #hovered = -1;
+
+  /** `lassoed` gets images, `clicked` and `hovered` get one, or -1. */
+  constructor({ lassoed, clicked, hovered }) {
+    const { element } = this, at = ({ offsetX, offsetY }) => [offsetX, offsetY];
+    element.oncontextmenu = (event) => event.preventDefault();
+    element.onpointerdown = (event) => {
+      if (!this.map) return;
+      element.setPointerCapture(event.pointerId);
+      this.#drag = { path: [at(event)], pans: event.shiftKey || event.button > 0 };
+    };
+    element.onpointermove = (event) => {
+      if (!this.map) return;
+      if (this.#drag?.pans) this.pan(...at(event).map((value, axis) => this.#drag.path.at(-1)[axis] - value));
+      if (this.#drag) this.#drag.path.push(at(event));
+      else hovered(this.#hovered = this.nearest(...at(event)));
+      this.#later();
+    };
+    element.onpointerup = () => {
+      const { path, pans } = this.#drag ?? {};
+      this.#drag = null;
+      this.#later();
+      if (!path || pans) return;
+      if (path.every(([x, y]) => Math.hypot(x - path[0][0], y - path[0][1]) < CLICK)) clicked(this.nearest(...path[0]));
+      else lassoed([...this.map.ids.keys()].filter((one) => isInside(this.left(one), this.top(one), path)));
+    };
+    element.onpointercancel = element.onpointerleave = () => {
+      this.#drag = null;
+      hovered(this.#hovered = -1);
+      this.#later();
+    };
+    element.addEventListener("wheel", (event) => {
+      event.preventDefault();
+      this.wheel = (this.wheel ?? 0) - event.deltaY * (event.deltaMode ? 30 : 1); // a touchpad sends many small steps
+      if (Math.abs(this.wheel) < 50) return;
+      this.zoom(Math.sign(this.wheel), at(event));
+      this.wheel = 0;
+    }, { passive: false });
+    new ResizeObserver(() => this.redraw()).observe(element);
+  }
+
+  show(map, colours) {
+    Object.assign(this, { map, colours });
+    map.view ??= { x: 0.5, y: 0.5, level: 0 };
+    map.pictures ??= new Map();
+    map.extent ??= [map.x, map.y].map((values) => Math.max(0.1, 2 * values.reduce((most, one) => Math.max(most, one), 0) - 1));
+    this.redraw();
+  }
+
+  left(one) {
+    return this.width / 2 + (this.map.x[one] - this.map.view.x) * this.scale[0];
+  }
+
+  top(one) {
+    return this.height / 2 + (this.map.y[one] - this.map.view.y) * this.scale[1];
+  }
+
+  pan(right, down) {
+    const { view } = this.map, clamp = (value) => Math.min(1, Math.max(0, value));
+    Object.assign(view, { x: clamp(view.x + right / this.scale[0]), y: clamp(view.y + down / this.scale[1]) });
+    this.redraw();
+  }
+
+  /** Zooms by some levels. What is at the point `fixed` stays there. */
+  zoom(levels, fixed = [this.width / 2, this.height / 2]) {
+    if (!this.map) return;
+    const { view } = this.map, level = Math.min(DEEPEST, Math.max(0, view.level + levels));
+    const moved = 1 - 2 ** ((view.level - level) / 2);
+    this.pan((fixed[0] - this.width / 2) * moved, (fixed[1] - this.height / 2) * moved);
+    Object.assign(view, { level }, level ? {} : { x: 0.5, y: 0.5 });
+    this.redraw();
+  }
+
+  /** The image whose picture is at a point, or else whose dot is nearest. */
+  nearest(x, y) {
+    let best = this.#shown.find((one) => Math.max(Math.abs(this.left(one) - x), Math.abs(this.top(one) - y)) < PICTURE / 2);
+    if (best !== undefined) return best;
+    for (let one = 0, least = REACH ** 2; one < this.map.ids.length; one += 1) {
+      const distance = (this.left(one) - x) ** 2 + (this.top(one) - y) ** 2;
+      if (distance < least) [best, least] = [one, distance];
+    }
+    return best ?? -1;
+  }
+
+  redraw() {
+    if (!this.map) return;
+    [this.width, this.height] = [this.element.clientWidth, this.element.clientHeight];
+    // the axes have no unit, so the map may fill the canvas
+    this.scale = [this.width, this.height].map((px, axis) => (Math.max(1, px - CELL) / this.map.extent[axis]) * 2 ** (this.map.view.level / 2));
+    this.isStale = true;
+    this.#later();
+  }
+
+  #later() {
+    this.frame ??= requestAnimationFrame(() => {
+      this.frame = undefined;
+      if (this.map && this.width && this.height) this.#paint();
+    });
+  }
+
+  #cleared(canvas) {
+    [canvas.width, canvas.height] = [this.width * devicePixelRatio, this.height * devicePixelRatio];
+    const context = canvas.getContext("2d");
+    context.scale(devicePixelRatio, devicePixelRatio);
+    return context;
+  }
+
+  #paint() {
+    if (this.isStale) this.#paintDots(this.#cleared(this.#base));
+    this.isStale = false;
+    const context = this.#cleared(this.element), { clusters } = this.map, ink = getComputedStyle(this.element).color;
+    const lit = this.#drag ? undefined : clusters[this.#hovered];
+    context.globalAlpha = lit === undefined ? 1 : 0.3;
+    context.drawImage(this.#base, 0, 0, this.width, this.height);
+    context.globalAlpha = 1;
+    if (lit !== undefined) clusters.forEach((own, one) => own === lit && this.#dot(context, one));
+    for (const one of this.#shown) {
+      const image = this.#picture(one), [x, y] = [this.left(one) - PICTURE / 2, this.top(one) - PICTURE / 2];
+      if (!image.naturalWidth) continue;
+      const [width, height] = [image.naturalWidth, image.naturalHeight].map((px, _, both) => (px * PICTURE) / Math.max(...both));
+      context.globalAlpha = lit === undefined || clusters[one] === lit ? 1 : 0.45;
+      context.fillStyle = this.colours.list[this.colours.index[one]];
+      context.fillRect(x - 2, y - 2, PICTURE + 4, PICTURE + 4);
+      context.drawImage(image, x + (PICTURE - width) / 2, y + (PICTURE - height) / 2, width, height);
+    }
+    if (!this.#drag || this.#drag.pans) return;
+    for (const [x, y] of this.#drag.path) context.lineTo(x, y);
+    context.closePath();
+    Object.assign(context, { strokeStyle: ink, fillStyle: "#1560a833", lineWidth: 2 });
+    context.fill("evenodd");
+    context.stroke();
+  }
+
+  #dot(context, one) {
+    context.fillStyle = this.colours.list[this.colours.index[one]];
+    context.fillRect(this.left(one) - this.dot / 2, this.top(one) - this.dot / 2, this.dot, this.dot);
+  }
+
+  /** Also chooses the image nearest to the middle of each square. The squares move with the map, so few pictures change. */
+  #paintDots(context) {
+    const { x, y, ids, view } = this.map, cells = new Map();
+    this.dot = Math.min(7, Math.max(1.5, (300 * 2 ** (view.level / 2)) / Math.sqrt(ids.length)));
+    for (let turn = 0; turn < ids.length; turn += 1) {
+      const one = (turn * 1000003) % ids.length; // a prime mixes the order, or the last subfolder would hide the others
+      if (Math.abs(this.left(one) / this.width - 0.5) > 0.5 || Math.abs(this.top(one) / this.height - 0.5) > 0.5) continue;
+      this.#dot(context, one);
+      const column = (x[one] * this.scale[0]) / CELL, row = (y[one] * this.scale[1]) / CELL;
+      const cell = Math.floor(column) * 1e6 + Math.floor(row), off = Math.max(Math.abs((column % 1) - 0.5), Math.abs((row % 1) - 0.5));
+      if (!(cells.get(cell)?.off <= off)) cells.set(cell, { one, off });
+    }
+    this.#shown = [];
+    for (const { one } of this.hasPictures ? [...cells.values()].sort((a, b) => a.off - b.off) : []) {
+      const isFree = (other) => Math.max(Math.abs(this.left(one) - this.left(other)), Math.abs(this.top(one) - this.top(other))) > PICTURE + 5;
+      if (this.#shown.every(isFree)) this.#shown.push(one);
+    }
+    clearTimeout(this.resting); // no pictures are loaded for the levels that a zoom passes
+    this.resting = setTimeout(() => this.element.isConnected && this.#shown.forEach((one) => this.#load(one)), 150);
+  }
+
+  #picture(one) {
+    return this.map.pictures.get(one) ?? {};
+  }
+
+  #load(one) {
+    const { pictures, ids, order } = this.map;
+    if (!pictures.has(one)) pictures.set(one, picture({ id: ids[one], stamp: order }, 2 * PICTURE));
+    pictures.get(one).onload = () => this.#later();
+    if (pictures.size > KEPT) pictures.delete(pictures.keys().next().value);
+  }
+}
