@@ -98,6 +98,8 @@ def batch_figures(examples: Examples, batches: Sequence[str | None] | None) -> B
         return None
     labelled = np.isfinite(examples.truth) & (batch >= 0)
     used = batch if examples.usable is None else np.where(examples.usable, batch, -1)
+    if examples.groups is not None and _are_the_same(examples.groups.numpy()[batch >= 0], batch[batch >= 0]):
+        examples = examples._replace(groups=None)  # else no fold could mix the batches
     joined = joined_groups(examples.vectors, labelled, examples.groups, used >= 0)
     most_joined = are_most_joined(examples.groups, joined, labelled)
     examples = examples._replace(groups=joined)
@@ -128,6 +130,10 @@ def batch_figures(examples: Examples, batches: Sequence[str | None] | None) -> B
     )
     figures["says"] = list(_sentences(figures, examples, batch, most_joined))
     return figures
+
+
+def _are_the_same(groups: Ints, batch: Ints) -> bool:
+    return len(set(zip(groups.tolist(), batch.tolist(), strict=True))) == len(set(groups)) == len(set(batch))
 
 
 def _shuffled(images: Mask) -> Ints:

@@ -5,7 +5,8 @@ Shapes: N vectors, D their width, T classes.
 
 import copy
 import warnings
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Hashable, Sequence
+from dataclasses import replace
 from numbers import Integral
 from typing import Any, Self
 
@@ -32,6 +33,14 @@ from stopgrad.classifiers.earlier import added_to, examples_in, group_hashes, un
 from stopgrad.classifiers.labels import CHOSEN, GIVEN, RANDOM, RESERVED, Ints, Labels, Mask, lots_of
 from stopgrad.classifiers.model import Model, lead
 from stopgrad.classifiers.regression import fit_assessed
+from stopgrad.classifiers.sample_shares import (
+    SampleFigures,
+    SampleShares,
+    counted_classes,
+    draw_directed,
+    sample_shares,
+    shares_without_labels,
+)
 from stopgrad.classifiers.shift import Shift, lowered, measure_shift
 from stopgrad.classifiers.space import Space
 from stopgrad.errors import UsageError
@@ -51,7 +60,7 @@ class _FewLabels:
     @state_kept()
     def suggest(
         self, X: ArrayLike, y: ArrayLike | None = None, *, count: int = 10, random: bool = False,
-        earlier: "Classifier | None" = None, audit: Audit | None = None,
+        earlier: "Classifier | None" = None, audit: Audit | None = None, samples: ArrayLike | None = None,
     ) -> Ints:  # fmt: skip
         """Return the rows to label next, the most useful first. The estimator need not be fitted.
 
@@ -64,6 +73,7 @@ class _FewLabels:
             earlier: as for `Classifier.fit`.
             audit: from 40 labels on, return the likeliest errors, and then random rows, until the classes
                 are shown to have its accuracy. No row is returned after that. The audit is changed.
+            samples: (N,). Return random rows of those samples whose `Classifier.shares` are least certain.
         """
         if not isinstance(count, Integral) or count < 0:
             raise UsageError(f"count: must be a whole number from 0 on, not {count!r}")
@@ -72,14 +82,18 @@ class _FewLabels:
             [None] * len(vectors) if y is None else _in_order(X, y=y)[0], len(vectors)
         )
         if not isinstance(self, ClassifierMixin):
-            if audit is not None:
-                raise UsageError("audit: is for classes, not for measurements")
+            if audit is not None or samples is not None:
+                raise UsageError(f"{'audit' if audit else 'samples'}: is for classes, not for measurements")
             given, earlier = np.zeros(len(given), int), None
         lots = _lots(len(vectors))
         _, labels = _labels(X, known, given, np.where(lots < RESERVED, RANDOM, CHOSEN), earlier)
         if random:
             return choice.draw(labels, lots, count)
         space = Space(torch.tensor(vectors))
+        if samples is not None:
+            numbers = _sample_numbers(X, samples)[1]
+            found = _shares(space, labels, numbers, np.ones(len(labels.classes), bool))
+            return draw_directed(labels, lots, numbers, found, count)
         if audit is not None and has_enough(labels):
             return _checking(fit_classes(space, labels).model, space.vectors, labels, audit).ask(
                 count, audit
@@ -205,13 +219,11 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
             earlier._groups = self._groups
         vectors = self._training_vectors(X)
         count = len(vectors)
-        if has_index(random) and getattr(random, "dtype", None) == np.bool_:
-            random = _in_order(X, random=random)[0].eq(True)  # a row that it lacks was not drawn
         y, groups, batches = _in_order(X, y=y, groups=groups, batches=batches)
         known, given = self._labelled(y, count)
         lots = _lots(count)
         names = None if groups is None else _names(groups, "groups", count)
-        classes, labels = _labels(X, known, given, _asked(random, lots), earlier, names)
+        classes, labels = _labels(X, known, given, _asked(_drawn(X, random), lots), earlier, names)
         if len(classes) < 2 or not known.any():
             raise UsageError(
                 f"y: needs labels of more than one class; {self.no_label!r} means no label (see no_label)"
@@ -254,6 +266,40 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
             unfamiliar = self._model.predict(vectors)["unfamiliar"]
             confidence = lowered(confidence, shift, len(self.classes_), unfamiliar)
         return probabilities(scores, confidence).numpy()
+
+    @state_kept()
+    def shares(
+        self, X: ArrayLike, samples: ArrayLike, y: ArrayLike | None = None, *,
+        random: ArrayLike | None = None, without: str | Sequence[Hashable] = (),
+    ) -> dict[str, SampleFigures]:  # fmt: skip
+        """Return each class's share of each sample, with a 95 % interval that includes its own errors.
+
+        Args:
+            X: all vectors of the samples, (N, D).
+            samples: (N,), the slide, well or patient of each.
+            y: their labels, as for `fit`. A classifier is then fitted to these, and this one stays as it is.
+                Without them, this one must be fitted, and the samples are taken to be new to it.
+            random: the rows that were drawn at random, by `suggest` or within each sample.
+            without: classes to leave out of the denominator.
+
+        Examples:
+            >>> vectors = np.array([[1.0, 0.0], [0.9, 0.1], [0.0, 1.0], [0.1, 0.9]])
+            >>> found = Classifier().shares(vectors, ["a", "a", "a", "b"], ["cat", "cat", "dog", "dog"])
+            >>> found["b"]["classes"]["dog"]
+            {'share': 1.0, 'low': 1.0, 'high': 1.0}
+        """
+        names, numbers = _sample_numbers(X, samples)
+        if y is None:
+            vectors = self._later_vectors(X)
+            counted = counted_classes(self.classes_.tolist(), without)
+            chances = self.predict_proba(X, shift=measure_shift(self._model, vectors))
+            labels = replace(Labels.of({}, len(vectors)), classes=tuple(map(str, self.classes_)))
+            return shares_without_labels(chances, numbers, counted).named(labels, numbers, names)
+        vectors = torch.tensor(check_array(_detached(X), dtype=np.float32, order="C"))
+        known, given = self._labelled(_in_order(X, y=y)[0], len(vectors))
+        classes, labels = _labels(X, known, given, _asked(_drawn(X, random), _lots(len(vectors))), None)
+        counted = counted_classes(classes.tolist(), without)
+        return _shares(Space(vectors), labels, numbers, counted).named(labels, numbers, names)
 
     @state_kept()
     def align(self, X: ArrayLike) -> Self:
@@ -444,6 +490,24 @@ def _compared(examples: Examples, batches: ArrayLike | None) -> BatchFigures | N
 
 def _lots(count: int) -> Floats:
     return lots_of([str(row) for row in range(count)])
+
+
+def _drawn(X: ArrayLike, random: Any) -> Any:
+    if has_index(random) and getattr(random, "dtype", None) == np.bool_:
+        return _in_order(X, random=random)[0].eq(True)  # a row that it lacks was not drawn
+    return random
+
+
+def _sample_numbers(X: Any, samples: ArrayLike) -> tuple[list[str], Ints]:
+    """Return the sorted names of the samples, and each row's position among them."""
+    given = _names(_in_order(X, samples=samples)[0], "samples", len(X))
+    names, numbers = np.unique([name or "" for name in given], return_inverse=True)
+    return names.tolist(), numbers
+
+
+def _shares(space: Space, labels: Labels, samples: Ints, counted: Mask) -> SampleShares:
+    fit = fit_classes(space, labels)
+    return sample_shares(labels, fit.model.scores(space.vectors).numpy(), fit.held, samples, counted)
 
 
 def _asked(random: ArrayLike | None, lots: Floats) -> NDArray[np.str_]:

@@ -6,6 +6,7 @@ the estimators only show what is returned here.
 
 import math
 from collections import Counter
+from collections.abc import Mapping
 from typing import Any, NamedTuple, NotRequired, TypedDict
 
 import numpy as np
@@ -28,6 +29,8 @@ FEWEST = 20
 NARROW = 0.1
 """Width of an interval below which the headline names a single value."""
 CONFUSIONS = 10
+MUCH_WORSE = 0.1
+"""Loss of accuracy from which that of new samples is given too."""
 
 
 class Estimate(TypedDict):
@@ -155,6 +158,32 @@ def assess(
     }
 
 
+def are_classes(labels: Labels, samples: Ints) -> bool:
+    """Whether ``samples`` (N,) only sort the labels by class, so that none can be left out."""
+    classes, own = labels.index[labels.known], samples[labels.known]
+    together = sum(np.bincount(own[classes == number]).max() for number in np.unique(classes))
+    return bool(together > 0.9 * len(own))
+
+
+def in_new_samples(
+    labels: Labels, apart: Ints, samples: Ints, sample: RandomSample, figures: Mapping[str, Any]
+) -> Estimate | None:
+    """Return the accuracy in new ``samples`` (N,), if it is much lower than any that the ``figures`` give.
+
+    ``apart`` (N,) is the class that each labelled image gets without any label of its sample, or -1.
+    """
+    groups = torch.from_numpy(samples)
+    if printed := figures["new_groups"] or figures["accuracy"]:
+        test = _Test(labels, apart, sample.labelled & (apart >= 0), groups, sample)
+    elif printed := figures["cross_validated"]:
+        given = labels.labelled_as(GIVEN) & (apart >= 0)  # or else it rests on withheld labels of any kind
+        test = _Test(labels, apart, given if given.sum() >= FEWEST else apart >= 0, groups)
+    else:
+        return None
+    found = test.accuracy()
+    return found if found and found["value"] <= printed["value"] - MUCH_WORSE + 1e-9 else None
+
+
 def assess_values(error: dict[str, float] | None, fair: Mask) -> dict[str, Any]:
     """Return the ``error`` of a regression with a ``verdict``. ``fair`` says which measured images count."""
     if error is not None:
@@ -271,7 +300,8 @@ def _shares(labels: Labels, sample: RandomSample, strata: Ints | None) -> list[E
 
 def _estimate(interval: Interval) -> Estimate:
     value, low, high = interval
-    ends = dict.fromkeys([in_percent(low), in_percent(high)])
+    shown = 0 if low < min(1e-4, high / 1000) else low  # its digits would say nothing
+    ends = dict.fromkeys([in_percent(shown), in_percent(high)])
     return Estimate(value=value, low=low, high=high, text=f"{' to '.join(ends)} %")
 
 

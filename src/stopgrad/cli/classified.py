@@ -7,7 +7,7 @@ PARTS, CLASSES, CONFUSIONS = 12, 12, 3
 """Most rows and columns of a printed table of counts, and most printed confusions."""
 
 
-def lines_of(result: dict[str, Any]) -> list[str]:
+def lines_of(result: dict[str, Any], with_shares: bool = False) -> list[str]:
     """Return the tables of classes and counts, and the facts below them."""
     how = f"from {result['labels']:,} labels" if result["fitted"] else "with the saved classifier"
     lines = _shift(result["shift"]) if result.get("shift") else []
@@ -15,9 +15,13 @@ def lines_of(result: dict[str, Any]) -> list[str]:
     lines += [f"{result['images']:,} images{where}, {how}", ""]
     if result["classes"]:
         lines += _classes(result["classes"], result["scored_on"])
+    printed = list[object]()
     for way, parts in result["counts"].items():
-        if way != "subfolder" or "batch" not in result["counts"]:
+        if (way != "subfolder" or "batch" not in result["counts"]) and parts not in printed:
             lines += _counts(way, parts)
+            printed.append(parts)
+    if with_shares and result["shares"]:
+        lines += _shares(result["shares"], result["without"])
     if batches := result.get("batches"):
         lines += _batches(batches)
     return lines + [f"{name:<17}{text}" for name, text in _facts(result).items()]
@@ -69,6 +73,24 @@ def _counts(way: str, parts: dict[str, dict[str, int]]) -> list[str]:
     return [*_aligned([[way, *(part or "(none)" for part in parts)], *columns]), ""]
 
 
+def _shares(shares: dict[str, Any], without: list[str]) -> list[str]:
+    from stopgrad.classifiers.trust import in_percent
+    from stopgrad.jobs.counts import main_way
+
+    parts = shares[way := main_way(shares)]
+    classes = list(dict.fromkeys(name for part in parts.values() for name in part["classes"]))
+    if len(parts) > PARTS or len(classes) > CLASSES:
+        return []
+
+    def ends(share: dict[str, float] | None) -> str:
+        return " to ".join(dict.fromkeys(in_percent(share[end]) for end in ("low", "high"))) if share else "?"
+
+    columns = [[name, *(ends(part["classes"].get(name)) for part in parts.values())] for name in classes]
+    of = f", without {' and '.join(without)}" if without else ""
+    names = [part or ("folder" if way == "all" else "(none)") for part in parts]
+    return [f"shares in %{of}, as 95 % intervals", *_aligned([[way, *names], *columns]), ""]
+
+
 def _aligned(columns: Sequence[Sequence[str]]) -> list[str]:
     """Return the lines of a table, with the first column aligned left and the others right."""
     widths = [max(map(len, column)) for column in columns]
@@ -89,6 +111,11 @@ def _facts(result: dict[str, Any]) -> dict[str, str]:
     if apart := result["new_groups"]:
         facts["in new groups"] = (
             f"{apart['text']} {_baseline(apart)}, with each random image's group held out"
+        )
+    if apart := result.get("new_samples"):
+        facts["in new samples"] = (
+            f"only {100 * apart['value']:.0f} % ({apart['text']}), with the labels of each tested image's "
+            f"{apart['by']} held out; label some images of every {apart['by']}"
         )
     if crossed := result["cross_validated"]:
         facts["cross-validated"] = (

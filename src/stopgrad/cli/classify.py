@@ -79,4 +79,4 @@ def classify(
             exact=exact, batch=batch, align=align, without=without or (), report=report, folders=folders,
             link=link,
         )  # fmt: skip
-    show(result, as_json, lines_of(result) + remarks(result))
+    show(result, as_json, lines_of(result, with_shares=bool(counts or without)) + remarks(result))

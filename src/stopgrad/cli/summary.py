@@ -10,9 +10,10 @@ def summary_lines(summary: dict[str, Any]) -> list[str]:
     """Return the first screen of the report as text: how good the encoder is, and what to do next."""
     from stopgrad.report.answer import accuracies, answer, next_steps
     from stopgrad.report.published import comparison
+    from stopgrad.report.unscored import as_reported
     from stopgrad.stored import run
 
-    ended = run.Run(Path(summary["run"]))
+    ended = as_reported(run.Run(Path(summary["run"])))
     said = answer(ended)
     lines = [f"{said.verdict}: {said.headline}", *filter(None, [said.why, said.learned]), ""]
     if (compared := comparison(ended)) is not None:

@@ -93,7 +93,9 @@ class Given:
         with self._lock:
             state = self.state()
             if self._run is None or state != self._state:
-                self._run, self._state = Shown(self.path), state
+                from stopgrad.report.unscored import as_reported
+
+                self._run, self._state = as_reported(Shown(self.path)), state
             return self._run
 
     def describe(self) -> dict[str, Any]:

@@ -175,6 +175,7 @@ def label(
             for file in page.work.skipped():
                 if file.count is None:  # the others are no images
                     note(f"skipped {file.path}: {file.reason}")
+        resources.callback(lambda: page.work.update_report())  # the page may replace its work
         resources.callback(page.background.close)
         about = {**described(page.work), "address": _address(listener), "labels": str(page.work.record.path)}
         app = create_app([page.work.folder], Path("results/ledger"), page.router())

@@ -13,6 +13,7 @@ from stopgrad.diagnostics.remedies import LOOK, OTHER_METHOD, as_flags
 from stopgrad.report import finetuned
 from stopgrad.report.cautions import cautions
 from stopgrad.report.published import comparison
+from stopgrad.report.unscored import NOT_SCORED, scores_subfolders
 from stopgrad.stored.run import Run
 
 Tone = Literal["good", "bad", "open", "none"]
@@ -244,6 +245,10 @@ def _adapted(run: Run) -> Iterator[str]:
             f"For {100 * knn:.1f} % of {about['test_images']:,} test images, most of the nearest among "
             f"{about['labelled_images']:,} training images show the same class."
         )
+        if scores_subfolders(run):
+            yield "The classes are the subfolders; if these are slides or days, add --set data.layout=flat."
+    elif run.folder.not_classes.is_file():
+        yield NOT_SCORED
     elif "refit" not in about:
         yield "Accuracy needs labels, so look at the most similar images in the report."
     if about.get("labels_used") and "refit" not in about:
@@ -267,7 +272,10 @@ def _after_adapting(run: Run, folder: str) -> Iterator[Step]:
     if not run.summary:
         yield Step("If the run was stopped, continue it.", f"stopgrad adapt --resume --out {quote(folder)}")
         return
-    if not finite(run.summary.get("knn")):
+    if run.folder.not_classes.is_file():
+        classify = f"stopgrad classify {quote(folder)} --out classes.csv"
+        yield Step("Classify all images with your labels, and see the accuracy.", classify)
+    elif not finite(run.summary.get("knn")):
         yield Step("Label a few images, to classify all.", f"stopgrad label {quote(folder)}")
     yield from _using(run, folder)
     share = _part(run.summary, "adapted").get("published_share") or 0
@@ -300,6 +308,8 @@ def _gained(run: Run) -> str:
     before = figures.get("knn")
     if not finite(now) and is_labelled(run):
         return f"No accuracy was measured: {NOT_FINITE}"
+    if run.folder.not_classes.is_file():
+        return _quality(run) + NOT_SCORED
     if not finite(now):
         return _quality(run) + (
             "Accuracy needs labels: a folder for each class, or --labels FILE. Without labels, look at "

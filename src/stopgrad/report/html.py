@@ -17,7 +17,6 @@ from stopgrad.report.data import what_was_read
 from stopgrad.report.figures import curves, embedding, spectra
 from stopgrad.report.figures.eigenvalues import Eigenvalues, draw_eigenvalues
 from stopgrad.report.figures.style import as_number
-from stopgrad.report.finetuned import NO_ACCURACY
 from stopgrad.report.page import (
     MOST_STEPS,
     NOTHING,
@@ -29,6 +28,7 @@ from stopgrad.report.page import (
     write_page,
 )
 from stopgrad.report.sheet import sheet
+from stopgrad.report.unscored import as_reported
 from stopgrad.stored.private_paths import without_paths
 from stopgrad.stored.run import Evaluation, Run
 
@@ -45,7 +45,7 @@ def write_report(run: Path, eigenvalues: Eigenvalues | None = None) -> Path:
         UsageError: if `run` is not a run folder, or one of its files is damaged.
     """
     target = run / "report.html"
-    write_page(target, render(_with_short_paths(Run(run)), eigenvalues))
+    write_page(target, render(_with_short_paths(as_reported(Run(run))), eigenvalues))
     return target
 
 
@@ -128,7 +128,7 @@ def _charts(run: Run, eigenvalues: str) -> list[str]:
             "On validation images, during the training. To save time, neighbours are searched in only some "
             "of the training images, so the final accuracy is usually higher. Even a collapsed encoder can "
             "be better than chance.",
-            NO_ACCURACY if run.is_finetuned else "No accuracy was measured: the images have no labels.",
+            sections.why_no_accuracy(run),
         ),
         panel(
             "Quality without labels",

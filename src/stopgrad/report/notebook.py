@@ -8,6 +8,7 @@ from urllib.parse import quote
 from stopgrad._utils.results import Result
 from stopgrad.report.answer import accuracies, answer
 from stopgrad.report.sections import published
+from stopgrad.report.unscored import as_reported
 from stopgrad.stored.run import Run
 from stopgrad.stored.summary import Gain
 
@@ -28,7 +29,7 @@ class Summary(Result):
     def _repr_html_(self) -> str | None:
         if not self:  # not the first process of a distributed run
             return None
-        run = Run(Path(self["run"]))
+        run = as_reported(Run(Path(self["run"])))
         said = answer(run)
         figures = "".join(
             f"<tr><td>{escape(name)}</td><td>{100 * value:.1f} %</td>"

@@ -21,6 +21,7 @@ from stopgrad.report.answer import finite
 from stopgrad.report.figures.curves import MEASURES, NODES
 from stopgrad.report.finetuned import NO_ACCURACY
 from stopgrad.report.published import comparison
+from stopgrad.report.unscored import NOT_SCORED
 from stopgrad.stored.run import Evaluation, Run, SideBySide
 
 PROBES = (
@@ -170,15 +171,22 @@ def key_figures(run: Run) -> str:
     if not rows and not run.summary:
         return note("The accuracy is measured at the end of the run, if the images have labels.")
     if not rows:
-        return note(
-            "No accuracy was measured: "
-            + ("no labels were held out." if run.labelled_ids else "the images have no labels.")
-        )
+        return note(why_no_accuracy(run))
     return table(
         ["accuracy on test images (%)", "this run", earlier, "gain"],
         rows,
         numbers=(1, 2, 3),
     )
+
+
+def why_no_accuracy(run: Run) -> str:
+    """Say why a run has no accuracy to show."""
+    if run.is_finetuned:
+        return NO_ACCURACY
+    if run.folder.not_classes.is_file():
+        return NOT_SCORED
+    why = "no labels were held out" if run.labelled_ids else "the images have no labels"
+    return f"No accuracy was measured: {why}."
 
 
 def skipped(run: Run) -> str:

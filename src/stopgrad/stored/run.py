@@ -77,6 +77,7 @@ class RunFolder:
     small_run = _Inside("small-network")
     sheet = _Inside("views.png")
     report = _Inside("report.html")
+    not_classes = _Inside("subfolders-are-not-classes.txt")
     tensorboard = _Inside("tensorboard")
 
     def __init__(self, path: Path):

@@ -27,6 +27,7 @@ from stopgrad.jobs.inference import inference_for
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.model_files import FILE, SavedModel, encoder_digest
 from stopgrad.jobs.model_metadata import ModelMetadata, labels_digest, table_digest
+from stopgrad.jobs.reports import stop_scoring_subfolders
 from stopgrad.labels.objects.arrays import is_in_memory
 from stopgrad.labels.record.defaults import COLUMNS, OF_SHAPES
 from stopgrad.labels.record.known import KnownLabels
@@ -92,6 +93,8 @@ def _from_record(
         metadata = replace(metadata, run_table=table_digest(source))
     if classifier is None and _has_usual_labels(source, record):
         metadata = replace(metadata, run_labels=labels_digest(record))
+    if source.own:
+        stop_scoring_subfolders(source.loaded.folder.path, known.labels.classes)
     if added_to is not None:
         report_unchecked(added_to, inference, embedded, predictions)
     if classifier is not None or earlier.began_with_one(source, record):  # the run's classifier stays

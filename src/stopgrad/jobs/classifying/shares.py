@@ -2,19 +2,23 @@
 
 from collections.abc import Sequence
 from dataclasses import replace
+from typing import Any
 
 import numpy as np
 import torch
 
 from stopgrad.classifiers.calibration import probabilities
 from stopgrad.classifiers.labels import Ints, Labels
+from stopgrad.classifiers.sample import RandomSample
 from stopgrad.classifiers.sample_shares import (
     SampleShares,
     Share,
+    Tested,
     counted_classes,
     sample_shares,
     shares_without_labels,
 )
+from stopgrad.classifiers.trust import are_classes, in_new_samples
 from stopgrad.errors import UsageError
 from stopgrad.jobs.counts import ALL, Shares, samples_of
 from stopgrad.jobs.fitting import Predictions
@@ -44,11 +48,29 @@ def add_shares(
         if however_many or len(names) * len(classes) <= UNASKED:
             found = estimated(predictions, labels, samples, without)
             shares[way] = found.named(labels, samples, names.tolist())
+        if known is not None and way != ALL and not predictions.figures["new_samples"]:
+            predictions.figures["new_samples"] = _in_new_samples(predictions, known, samples, way)
     for one in [] if without else predictions.figures["classes"]:
         if share := one["share"]:  # from the folder's random sample, as in the table of classes
             shares[ALL][""]["classes"][one["name"]] = Share(
                 share=share["value"], low=share["low"], high=share["high"]
             )
+
+
+def _in_new_samples(
+    predictions: Predictions, known: KnownLabels, samples: Ints, way: str
+) -> dict[str, Any] | None:
+    figures, labels = predictions.figures, known.labels
+    if way in ("group", "batch") or not (figures["accuracy"] or figures["cross_validated"]):
+        return None  # these have figures of their own
+    if predictions.held is None or are_classes(labels, samples):
+        return None
+    if (tested := Tested.apart(predictions.held, labels, samples)) is None:
+        return None
+    apart = np.full(len(samples), -1)
+    apart[tested.rows] = tested.scores.argmax(1)
+    found = in_new_samples(labels, apart, samples, RandomSample.of(labels, known.lots, known.later), figures)
+    return found and {**found, "by": way}
 
 
 def estimated(

@@ -22,7 +22,7 @@ from stopgrad.stored.run import Run, RunFolder
 
 _ENCODER = (
     "metrics", "splits", "rescues", "start", "evaluation", "labelled", "given_labels", "inherited_labels",
-    "neighbours", "cheap_head", "sheet", "exported",
+    "neighbours", "cheap_head", "sheet", "exported", "not_classes",
 )  # fmt: skip
 _VECTORS = ("known_vectors", "cheap_vectors", "vectors")
 

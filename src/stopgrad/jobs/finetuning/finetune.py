@@ -10,7 +10,7 @@ from typing import Any
 
 from torch import nn
 
-from stopgrad._utils.files import to_json
+from stopgrad._utils.files import json_lines, to_json
 from stopgrad._utils.paths import local_output
 from stopgrad._utils.progress import clock, display, phase, warn
 from stopgrad.adaptation.guesses import in_words
@@ -34,6 +34,7 @@ from stopgrad.jobs.finetuning.delivery import (
 from stopgrad.jobs.finetuning.folders import TrainingFolders, check_labels
 from stopgrad.jobs.finetuning.window import best_window
 from stopgrad.jobs.inputs import Data, Inputs, data_changes, job
+from stopgrad.jobs.reports import stop_scoring_subfolders
 from stopgrad.labels.objects.arrays import LabelsLike
 from stopgrad.labels.record.known import KnownLabels
 from stopgrad.labels.record.record import Record
@@ -166,6 +167,9 @@ def finetune(
         if not fabric.is_global_zero:
             return Summary({})
         summary = deliver(folder, source)
+        lines, _ = json_lines(folder.label_table.read_text(encoding="utf-8"))
+        for with_teacher in (folder.path, folder.teacher_run):
+            stop_scoring_subfolders(with_teacher, {line["label"] for line in lines if line.get("label")})
         with phase("Writing the report"):
             for finished in filter(RunFolder.is_run, (folder, RunFolder(folder.small_run))):
                 new_runs.write_report(finished)

@@ -1,6 +1,7 @@
 """A folder that is being labelled: its images, its labels, and the vectors so far."""
 
 import os
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -26,6 +27,7 @@ from stopgrad.jobs.labelling._pool import FIRST, Pool, Supply, Task
 from stopgrad.jobs.labelling._watch import FolderWatch
 from stopgrad.jobs.labelling.checker import Checker
 from stopgrad.jobs.labelling.sampler import Sampler
+from stopgrad.jobs.reports import stop_scoring_subfolders
 from stopgrad.labels.objects.arrays import LabelsLike
 from stopgrad.labels.record.known import KnownLabels
 from stopgrad.labels.record.record import Record
@@ -110,6 +112,12 @@ class Labelling:
         work = Labelling(source.inputs, self.record.with_run(source.loaded), source)
         work.watch.listing = self.watch.listing  # the images were not found again
         return work
+
+    def update_report(self) -> None:
+        """Let the run's report stop scoring subfolders, if the labels so far name other classes."""
+        with suppress(UsageError):
+            if self.record.own:
+                stop_scoring_subfolders(self.folder, self.record.read().labels.classes)
 
     @property
     def source(self) -> ImageSource:

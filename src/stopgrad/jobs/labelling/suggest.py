@@ -105,11 +105,13 @@ def suggest(
         inputs = with_newest_run(inputs, classifier)
         source, record = ImageSource.labelled(inputs, writing=True)
         afresh = labels is None and bool(record.read().labels.known.all())
+        of_subfolders = not record.read().question
         before = [] if afresh else record.tables
         record = record.continued_in(path, keep=not afresh)
         earlier.begin(source, record, classifier, before)
         work = Labelling(replace(inputs, labels=path), record, source)
         known, figures = record.read(), None
+        work.update_report()
         aimed, shares = next_directed(source, record, directed, by, without) if directed else ([], None)
         if audit is not None and can_check(known):
             rows, figures = next_checks(source, record, audit, count)
@@ -131,7 +133,8 @@ def suggest(
     if new is not None:
         notes.append(f"the run for stopgrad classify is {new.out}")
     if afresh and not known.labels.known.all():
-        notes.append("every image has a label already; these were chosen as if none had")
+        why = "the subfolders are not taken for classes" if of_subfolders else "the run's labels are not used"
+        notes.append(f"{why}; these images were chosen as if none had a label")
     ways = (CHOSEN, AUDITED, RANDOM, DIRECTED)
     ids = {asked: [record.ids[row] for row in rows.get(asked, ())] for asked in ways}
     if len(drawn) < random:
