@@ -1,7 +1,7 @@
 """How many images of each class every subfolder, scene or group has."""
 
 from collections import Counter, defaultdict
-from collections.abc import Container, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from posixpath import dirname
 from typing import Any
 
@@ -16,8 +16,10 @@ ALL, WAYS = "all", ("group", "scene", "subfolder", "batch")
 """The whole folder as one sample, and the ways to divide it, those first that are likeliest to be samples."""
 
 
-def main_way(ways: Container[str]) -> str:
-    """Return the one of some ways to divide a folder that is shown first."""
+def main_way(ways: Mapping[str, Collection[str]]) -> str:
+    """Return the one of some ways to divide a folder that is shown first, from the names of their samples."""
+    if "scene" in ways and len(set(ways.get("group", ()))) >= len(set(ways["scene"])):
+        return "scene"  # the groups are the scenes, or blocks of their tiles
     return next((way for way in WAYS if way in ways), ALL)
 
 
