@@ -8,6 +8,7 @@ import copy
 from collections import defaultdict, deque
 from fractions import Fraction
 from functools import cache
+from unittest import mock
 
 import numpy as np
 import pytest
@@ -23,6 +24,7 @@ from torch import nn
 
 from stopgrad import diagnostics
 from stopgrad.errors import UsageError
+from stopgrad.evaluation.probes import Probed
 from stopgrad.networks.weight_files import file_in, read_weights
 from stopgrad.postmortem import checkpoints
 from stopgrad.postmortem.checkpoints import load_foreign
@@ -423,6 +425,38 @@ def test_the_measures_are_of_the_encoders_features_of_the_images(tmp_path, folde
     assert all(item["of"] == "h" for item in found["evidence"])
     page = command(*flags).out
     assert "100 of 100 keys matched under 'backbone.' (stable-pretraining, by name)" in page
+
+
+@pytest.mark.parametrize("channels", [3, pytest.param(1, marks=pytest.mark.ci)])
+def test_probe_measures_the_same_features(channels, tmp_path, draw, stopgrad, quick_probes):
+    net = narrow_resnet(channels)
+    torch.save({"state_dict": prefixed(net, "backbone.")}, tmp_path / "a.pt")
+    for i, part in enumerate(["train"] * 16 + ["val"] * 4 + ["test"] * 8):
+        path = tmp_path / "images" / part / ("dark", "light")[i % 2] / f"{i:02}.png"
+        path.parent.mkdir(parents=True, exist_ok=True)
+        Image.fromarray(draw(SIZE, SIZE, i) // 8 + 200 * (i % 2)).save(path)
+    flags, seen = ("--model", NARROW, "--data", tmp_path / "images", "--image-size", SIZE, "--json"), []
+    of = Probed.of
+    with mock.patch.object(Probed, "of", lambda *given: seen.append(given[0]) or of(*given)):
+        found = stopgrad("probe", tmp_path / "a.pt", *flags).json
+    assert (found["knn"], found["linear_probe"]) == (1, 1)
+    if channels == 3:
+        expected = torch.cat([features(net, one) for one in sorted((tmp_path / "images/test").iterdir())])
+        torch.testing.assert_close(seen[0][2], expected, rtol=1e-4, atol=1e-4)
+
+
+@pytest.mark.parametrize(("path", "flags", "words"), [
+    ("a.pt", ["--data", "images"], "for another library's checkpoint, add --model"),
+    ("a.pt", ["--model", NARROW], "--model: needs --data"),
+    ("a.pt", ["--model", NARROW, "--data", "images", "--image-size", SIZE], "has no labels"),
+    ("images", ["--model", NARROW, "--data", "images"], "--model is only for the checkpoint"),
+    ("images", ["--image-size", SIZE], "--image-size: only for a checkpoint"),
+])  # fmt: skip
+def test_probe_says_what_a_checkpoint_needs(path, flags, words, tmp_path, folder, stopgrad, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    torch.save(narrow_resnet().state_dict(), "a.pt")
+    ended = stopgrad("probe", path, *flags)
+    assert (ended.status, words in ended.err) == (2, True), ended.err
 
 
 def test_an_encoder_that_collapsed(tmp_path, folder):

@@ -1,5 +1,7 @@
 """`stopgrad probe`: measure an encoder on labelled images."""
 
+from typing import Annotated
+
 import typer
 
 from stopgrad.cli.options import Data, DataDir, DataSets, Device, Labels, Run, Tile, with_sets
@@ -18,18 +20,26 @@ def probe(
     labels: Labels = None,
     sets: DataSets = None,
     tile: Tile = None,
+    model: Annotated[
+        str | None,
+        typer.Option(help="Architecture of the network. For a checkpoint: timm/NAME, resnet18 or resnet50."),
+    ] = None,
+    image_size: Annotated[
+        int | None, typer.Option(min=4, help="For a checkpoint: width and height of the images in pixels.")
+    ] = None,
     quiet: Quiet = False,
 ) -> None:
     """Measure how good a run's encoder is on labelled images.
 
-    Prints the accuracies of kNN and of linear probes.
+    Prints the accuracies of kNN and of linear probes. With --model, RUN is a checkpoint of another library.
     """
     with at_work(quiet) as jobs:
         from stopgrad.data.describe import describe
         from stopgrad.report.accuracies import ACCURACIES
         from stopgrad.report.cautions import cautions
 
-        result = jobs.probe(run, with_sets(data, sets, tile), data_dir, device, labels=labels)
+        images = with_sets(data, sets, tile)
+        result = jobs.probe(run, images, data_dir, device, labels=labels, model=model, image_size=image_size)
     lines = [
         f"{percent(result[key])}  {name}" for key, name in ACCURACIES.items() if result.get(key) is not None
     ]

@@ -4,6 +4,7 @@ Legend: N vectors of width D; C channels, S image side.
 """
 
 from collections.abc import Iterable
+from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
 
@@ -27,6 +28,7 @@ from stopgrad.data.sources import (
 from stopgrad.diagnostics.diagnosis import Reading
 from stopgrad.diagnostics.doctor import examine
 from stopgrad.diagnostics.statistics import VectorStatistics
+from stopgrad.evaluation.measures import Embedder
 from stopgrad.postmortem.checkpoints import Foreign, load_foreign
 from stopgrad.postmortem.diagnosed import Diagnosed, Document
 from stopgrad.postmortem.files import check_size, open_vectors
@@ -71,7 +73,9 @@ def of_checkpoint(
         "rows": len(part), "dims": encoder.width, "image_size": encoder.image_size, "mean": list(mean),
         "std": list(std), "skipped": [{"path": s.path, "reason": s.reason} for s in skipped],
     }  # fmt: skip
-    return of_rows(_features(foreign, part, mean, std, where), encoder.width, "h", source)
+    return of_rows(
+        _features(foreign, part, embedder_for(foreign, mean, std, where)), encoder.width, "h", source
+    )
 
 
 def _images(
@@ -87,12 +91,17 @@ def _images(
     return part, for_channels(IMAGENET_MEAN, channels), for_channels(IMAGENET_STD, channels), skipped
 
 
-@torch.no_grad()
-def _features(
-    foreign: Foreign, part: Part, mean: tuple[float, ...], std: tuple[float, ...], device: torch.device
-) -> Iterable[Tensor]:
-    """Yield the encoder's features of all images in batches, float32 (B, D), in evaluation mode."""
-    encoder = foreign.encoder.to(device).eval()
+def embedder_for(
+    foreign: Foreign, mean: tuple[float, ...], std: tuple[float, ...], device: torch.device
+) -> Embedder:
+    """Return what prepares images for the encoder of a checkpoint."""
     middle, scale = (torch.tensor(values, device=device)[:, None, None] for values in (mean, std))
-    for _, images in evaluation_batches(part, encoder.image_size, 64, device=device):
-        yield encoder((images - middle) / scale).float().cpu()
+    return Embedder(foreign.encoder.image_size, device, lambda x: (x - middle) / scale, nullcontext, 64)
+
+
+@torch.no_grad()
+def _features(foreign: Foreign, part: Part, embedder: Embedder) -> Iterable[Tensor]:
+    """Yield the encoder's features of all images in batches, float32 (B, D), in evaluation mode."""
+    encoder = foreign.encoder.to(embedder.device).eval()
+    for _, images in evaluation_batches(part, embedder.size, embedder.batch_size, device=embedder.device):
+        yield encoder(embedder.normalise(images)).float().cpu()
