@@ -15,6 +15,7 @@ from stopgrad.diagnostics.series import evidence_series
 from stopgrad.explorer.runs import Given
 from stopgrad.report import sections
 from stopgrad.report.answer import NO_FAULT, answer, method_name
+from stopgrad.report.figures.evidence import evidence_figure
 from stopgrad.stored.run import Run
 
 
@@ -86,6 +87,26 @@ def test_every_place_gives_the_same_verdict_on_a_stored_run(case, tmp_path):
     assert result.exit_code == (verdict != "healthy")
 
 
+@pytest.mark.parametrize(("knn", "verdict"), [(0.7, "nothing-learned"), (0.88, "healthy"), (None, "healthy")])
+def test_an_adapted_encoder_that_is_clearly_below_its_frozen_network_has_a_fault(knn, verdict, tmp_path):
+    about = {"test_images": 500, "labelled_images": 500}
+    run = stored(tmp_path, ranks=(), knn=knn, start={"knn": 0.9}, adapted=about)
+    run.folder.config.write_text("method: adapt\n")
+    found = sg.diagnose(tmp_path)
+    assert (found["verdict"], found["cause"], list(found["fixes"])) == (verdict, None, [])
+    assert ("frozen network is better" in answer(Run(tmp_path)).headline) == (verdict != "healthy")
+
+
+@pytest.mark.parametrize(("batch", "limited"), [(32, True), (128, False)])
+def test_the_chart_of_an_ended_run_says_if_the_batch_limits_the_rank(batch, limited):
+    batches = [Reading(i, dict.fromkeys("zp", node(20) | {"count": batch}), -0.5) for i in (1, 2)]
+    readings = [*batches, Reading(3, dict.fromkeys("zp", node(50)), -0.5, final=True)]
+    figure = evidence_figure(evidence_series(readings, examine(readings)), None)
+    _, rank = (one.text.replace("<br>", " ") for one in figure.layout.annotations)
+    remark = "before the last point, only 32 vectors were measured, which limits the rank to 31 of 64"
+    assert rank.count(remark) == rank.count("limits") == limited
+
+
 def test_the_chart_of_a_stopped_run_ends_below_the_threshold(tmp_path):
     (rank,) = stored(tmp_path, **CASES["stopped for a collapse"][1]).series
     assert rank.values[-1] == 3.07 < rank.threshold
@@ -121,6 +142,21 @@ def test_an_encoder_that_no_optimiser_updates_is_not_blamed_on_a_predictor_witho
     scalars = {"moved_encoder": 0.0, "gradient_norm_encoder": 1.0, "moved_predictor": 0.5}
     found = examine([Reading(i, {"z": node(20)}, -0.5, scalars) for i in (0, 1)])
     assert (found.verdict, found.cause) == ("untrained-part", remedies.NOT_HELD)
+
+
+@pytest.mark.parametrize(("norm", "cause"), [(None, remedies.NOT_TAUGHT), (0.25, remedies.NOT_HELD)])
+def test_the_gradient_behind_a_cause_is_among_the_evidence(norm, cause):
+    scalars = {"moved_encoder": 0.5, "moved_predictor": 0.0} | (
+        {"gradient_norm_predictor": norm} if norm else {}
+    )
+    found = examine([Reading(i, {"z": node(20)}, -0.5, scalars) for i in (0, 1)])
+    last = found.evidence[-1]
+    assert (found.cause, last.measure, last.of, last.value) == (
+        cause,
+        "gradient_norm",
+        "predictor",
+        norm or 0,
+    )
 
 
 @pytest.mark.ci

@@ -102,7 +102,6 @@ def _write(
         left = _time_to_compare(started, limit, len(h))
         compared = compare(features, result, published, train, parts["test"], unlabelled, left, folder)
     nodes = dict.fromkeys(LAYERS, spread)
-    diagnosis = _diagnose(folder, facts, figures, nodes)
     about = _about(features, fitted, result, parts) | {"batches": batch_effects}
     if left_out := len(h) - len(parts["test"].adapted):
         note = f"Test images left out, since an earlier run has learned them or their group: {left_out:,}."
@@ -116,6 +115,7 @@ def _write(
         adapted=about,
         copies=scores.copies,
     )
+    diagnosis = _diagnose(folder, facts, figures, nodes, outcome)
     return write_summary(
         folder, settings, dataset, figures=figures, nodes=nodes, diagnosis=diagnosis, outcome=outcome
     )
@@ -220,15 +220,14 @@ def _speed(features: Features, result: Prepared, compared: dict[str, Any] | None
 
 
 def _diagnose(
-    folder: RunFolder, facts: dict[str, Any], figures: Figures, nodes: dict[str, Measures]
+    folder: RunFolder, facts: dict[str, Any], figures: Figures, nodes: dict[str, Measures], outcome: Outcome
 ) -> Diagnosis:
     """Write `metrics.jsonl` and return the doctor's verdict. That file calls any evaluation an epoch."""
     rows: list[dict[str, Any]] = [{"kind": "start", "step": 0, "epoch": 0, "facts": facts}] if facts else []
     scores = {name: figures[name] for name in ("knn", "quality")}
     rows.append({"kind": "epoch", "step": 0, "epoch": 0, **scores, **nodes})
     write_text(folder.metrics, "".join(to_json(METRICS.stamped(row)) + "\n" for row in rows))
-    run = Run(folder.path)
-    return run.examined(run.readings_with(nodes))
+    return Run(folder.path).diagnosis_with({**figures, **outcome, **nodes})
 
 
 def _about(

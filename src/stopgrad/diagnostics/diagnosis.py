@@ -78,12 +78,12 @@ OF_VECTORS = {
 """The meaning of a measure of vectors, by its name and whether it is below its threshold."""
 
 
-def rank_limit(measures: Mapping[str, Any]) -> str:
+def rank_limit(measures: Mapping[str, Any], when: str = "") -> str:
     """Return a remark if the vectors are so few that their number limits the rank; else an empty text."""
     count, dim = measures.get("count"), measures.get("dim")
     if not count or not dim or count > dim:
         return ""
-    return f"; only {count} vectors were measured, which limits the rank to {count - 1} of {dim}"
+    return f"; {when}only {count} vectors were measured, which limits the rank to {count - 1} of {dim}"
 
 
 @dataclass(frozen=True)

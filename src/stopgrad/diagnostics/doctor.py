@@ -15,8 +15,8 @@ from dataclasses import replace
 from typing import Any
 
 from stopgrad.diagnostics.diagnosis import Diagnosis, Evidence, Reading, Verdict
-from stopgrad.diagnostics.remedies import LARGE_STEPS, THROWN, cause_of, fixes_for
-from stopgrad.diagnostics.rules import RULES, Readings, Rule, large_step, spread_of
+from stopgrad.diagnostics.remedies import LARGE_STEPS, NOT_HELD, NOT_TAUGHT, THROWN, cause_of, fixes_for
+from stopgrad.diagnostics.rules import DEAD_GRADIENT, RULES, Readings, Rule, large_step, spread_of
 
 # Measures that are certain, however near they are to their threshold
 CERTAIN = {
@@ -91,7 +91,15 @@ def failure(
         evidence += _collapse(readings)
     if cause in (THROWN, LARGE_STEPS):
         evidence += tuple(item for item in large_step(readings[-1]) if item not in evidence)
+    if cause in (NOT_TAUGHT, NOT_HELD):
+        evidence += tuple(_gradient(readings[-1], item.of) for item in evidence)
     return Diagnosis(verdict, confidence, since, evidence, cause, fixes_for(verdict, cause, facts), measures)
+
+
+def _gradient(reading: Reading, part: str) -> Evidence:
+    norm = reading.scalars.get(f"gradient_norm_{part}", 0.0)
+    says = f"{'a' if norm else 'no'} gradient reaches the {part}"
+    return Evidence("gradient_norm", part, norm, DEAD_GRADIENT, norm < DEAD_GRADIENT, says)
 
 
 def _measures(readings: Sequence[Reading]) -> dict[str, dict[str, Any]]:

@@ -4,7 +4,7 @@ import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from stopgrad.diagnostics.diagnosis import Diagnosis, Evidence, Reading, Verdict
+from stopgrad.diagnostics.diagnosis import Diagnosis, Evidence, Reading, Verdict, rank_limit
 from stopgrad.diagnostics.rules import (
     GROWING,
     SETTLED,
@@ -56,8 +56,17 @@ def evidence_series(readings: Sequence[Reading], diagnosis: Diagnosis) -> list[S
         if course:
             threshold, below = _forbidden(item, diagnosis.verdict)
             steps, values = tuple(step for step, _ in course), tuple(value for _, value in course)
-            found.append(Series(item.measure, item.of, steps, values, threshold, below, item.says))
+            found.append(
+                Series(item.measure, item.of, steps, values, threshold, below, _says(readings, item))
+            )
     return found
+
+
+def _says(readings: Sequence[Reading], item: Evidence) -> str:
+    """Explain why a rank jumps at the end of a run, when test images replace a batch that limits it."""
+    if item.measure != "effective_rank" or len(readings) < 2 or not readings[-1].final:
+        return item.says
+    return item.says + rank_limit(readings[-2].nodes.get(item.of, {}), "before the last point, ")
 
 
 def _forbidden(item: Evidence, verdict: Verdict) -> tuple[float, bool | None]:

@@ -95,6 +95,8 @@ def answer(run: Run) -> Answer:
     if run.diagnosis is None:
         return Answer("open", "training", "Nothing has been measured yet.", "The first epoch has not ended.")
     verdict, learned = run.diagnosis.verdict, " ".join([_learned(run), *cautions(run.summary)])
+    if verdict == "nothing-learned" and run.adapted:
+        return Answer("bad", verdict, OUTCOMES["worse"][1], learned)
     if verdict != "healthy":
         return Answer("bad", verdict, MEANING[verdict], learned, _why(run.diagnosis))
     if run.facts.get("blank"):

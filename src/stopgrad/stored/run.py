@@ -328,13 +328,20 @@ class Run:
         if self._stopped_for is not None and found.verdict not in (*COLLAPSES, "diverged"):
             return replace(self._stopped_for, measures=found.measures)
         if found.verdict == "healthy" and (losses := clear_losses(self.changes_with(summary))):
-            return failure("nothing-learned", losses, readings, self.facts)
+            found = failure("nothing-learned", losses, readings, self.facts)
+            return replace(found, fixes=()) if self.adapted else found
         return found
 
     def changes_with(self, summary: JsonObject) -> list[Change]:
-        """Compare the last weights of an ended `pretrain` with the first: on test images if both were."""
-        if not summary or self.adapted or self.is_finetuned:
+        """Compare the last weights of an ended run with the first: on test images if both were.
+
+        The first weights of `adapt` are its frozen network, which only labels can compare with the result.
+        """
+        if not summary or self.is_finetuned:
             return []
+        if self.adapted:
+            start, tested = summary.get("start") or {}, summary.get("adapted", {}).get("test_images", 0)
+            return changes_on_test({"knn": start.get("knn")}, summary, tested, {})
         tested = summary.get("test_images") or ((summary.get("read") or {}).get("splits") or {}).get("test")
         tested = tested or (len(self.evaluation.ids) if self.evaluation else 0)
         if before := _baseline(summary)[1]:

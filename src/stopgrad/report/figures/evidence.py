@@ -90,7 +90,8 @@ def _heading(panel: Sequence[Series]) -> list[str]:
     first = panel[0]
     nodes = " and ".join(f'<span style="color:{_colour(one.of)}">{escaped(one.of)}</span>' for one in panel)
     name = EVIDENCE.get(first.measure, (f"{escaped(first.measure.replace('_', ' '))} of {{}}", ""))[0]
-    says = textwrap.wrap("; ".join(dict.fromkeys(one.says for one in panel)), WORDS)
+    clauses = [clause for one in panel for clause in one.says.split("; ")]
+    says = textwrap.wrap("; ".join(reversed(dict.fromkeys(reversed(clauses)))), WORDS)  # shared ones last
     lines = [f"<b>{name.replace('{}', nodes)}</b>", *map(escaped, says)]
     if math.isfinite(first.threshold):
         side = {None: "loss after a collapse:", True: "failure below", False: "failure above"}[first.below]
