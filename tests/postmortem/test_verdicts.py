@@ -166,7 +166,15 @@ def test_the_gradient_behind_a_cause_is_among_the_evidence(norm, cause):
     ("byol-lp", {"optimizer": {"weight_decay": 0.3}}, "complete-collapse", remedies.WEIGHT_DECAY),
     ("simsiam", {"optimizer": {"weight_decay": 0.05}}, "dimensional-collapse", remedies.TOO_MUCH_DECAY),
     ("simsiam", {"optimizer": {"lr": 1e9}}, "diverged", remedies.FAR_TOO_FAST),
-], ids=["no stop-gradient", "no predictor", "decay above the bound", "much decay", "diverged"])  # fmt: skip
+    ("simsiam", {"optimizer": {"weight_decay": 0.02, "predictor": {"lr_scale": 0.01}}},
+     "dimensional-collapse", remedies.SLOW),
+    ("simsiam", {"optimizer": {"weight_decay": 0.02}, "predictor": {"kind": "linear", "symmetric": True}},
+     "dimensional-collapse", remedies.SYMMETRIC),
+    ("simsiam", {"optimizer": {"lr": 4, "weight_decay": 0.002}}, "dimensional-collapse", remedies.TOO_FAST),
+], ids=[
+    "no stop-gradient", "no predictor", "decay above the bound", "much decay", "diverged", "slow predictor",
+    "symmetric predictor", "high rate",
+])  # fmt: skip
 def test_a_real_broken_run_gets_its_verdict_and_cause(method, changes, verdict, cause, tmp_path, monkeypatch):
     monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda folder: None)
     evaluation = {"every": 50, "raw": False, "scored": 256, "images": 128}
