@@ -9,6 +9,7 @@ from playwright.sync_api import expect
 from stopgrad.lab.papers import EXPERIMENTS
 
 from ..explorer.conftest import write_run
+from ..postmortem.test_verdicts import CASES, stored
 from .conftest import served
 
 PLOT = ".plot .main-svg"
@@ -161,3 +162,22 @@ def test_the_ledger_comes_with_the_package_and_keeps_the_place_in_its_list(way, 
     page.go_back() if way == "back" else page.get_by_role("link", name="All claims").click()
     page.wait_for_function("(place) => Math.abs(scrollY - place) < 2", arg=place)
     expect(link).to_be_in_viewport()
+
+
+def test_the_list_and_the_report_call_no_broken_run_healthy(page, folder):
+    broken = {
+        "stopped": ("stopped for a collapse", {"method": "simsiam-np"}),
+        "fell": ("kNN fell", {"method": "simsiam-nosg", "target": {"stop_gradient": True}}),
+    }
+    for name, (case, settings) in broken.items():
+        (folder / name).mkdir()
+        content = CASES[case][1]
+        stored(folder / name, **content | {"settings": content.get("settings", {}) | settings})
+    page.goto("/runs")
+    expect(page.get_by_role("row", name="stopped")).to_contain_text("dimensional-collapse")
+    expect(page.get_by_role("row", name="fell")).to_contain_text("nothing-learned")
+    expect(page.get_by_role("row", name="fell")).to_contain_text("simsiam-nosg, but with stop-gradient")
+    page.get_by_role("link", name="stopped").click()
+    expect(page.locator("body")).to_contain_text("Cause: no predictor; the linear model predicts a collapse")
+    for words in ("no fault found", "stopgrad export"):
+        expect(page.locator("body")).not_to_contain_text(words)
