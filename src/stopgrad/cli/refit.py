@@ -20,7 +20,7 @@ def refit(
     labels: Annotated[
         str | None,
         typer.Option(
-            metavar="FILE", help="Table of labels, perhaps with splits and groups. Default: the run's."
+            metavar="FILE", help="Table of labels. It may give splits and groups. Default: the run's."
         ),
     ] = None,
     data: Annotated[str | None, typer.Option(help="The images to work on. Default: the run's.")] = None,
