@@ -97,6 +97,11 @@ def test_rows_without_a_file_are_counted_and_images_without_a_label_are_trained_
     assert {k: data.classes[v] for one in parts for k, v in zip(one.ids, one.labels, strict=True)} == LABELS
 
 
+def test_the_note_on_rows_without_a_file_names_nobodys_folder(root, table):
+    notes = read(root, labels=table(PLAIN + "C:\\Users\\Anna Lena\\y.jpg,fox\n/home/anna/z.jpg,fox"))[2]
+    assert "without a file: y.jpg (line 14), z.jpg (line 15)" in notes
+
+
 def test_metadata_is_found_in_each_split(tmp_path, table):
     fill(tmp_path, "train", "test")
     for shift, split in enumerate(("train", "test")):

@@ -1,5 +1,6 @@
 """Turn tables of labels into `Rows`: find their columns, and the image that each row is about."""
 
+import re
 import sys
 from array import array
 from collections import defaultdict
@@ -299,7 +300,8 @@ def _add(
         raise _NoMatch(f"no row names an image of the folder: {some(lost) or 'there are no rows'}")
     if lost:
         table.rows_without_file += len(lost)
-        notes.append(f"{counted(len(lost), 'row')} without a file: {some(lost)}")
+        shown = (re.sub(r"^([A-Za-z]:)?[/\\](.*[/\\])?", "", row) for row in lost)  # the report may be mailed
+        notes.append(f"{counted(len(lost), 'row')} without a file: {some(shown)}")
     table.keys.update((row, name) for row, name in zip(images, names, strict=True) if row != MISSING)
     title = columns.titles[columns.places["label"]] if "label" in columns.places else "category"
     table.add(Rows(images, values, title, names=names, lines=lines), settings.options.one_meaning)
