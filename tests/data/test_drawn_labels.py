@@ -11,6 +11,7 @@ from PIL import Image
 from rasterio import warp
 from rasterio.crs import CRS
 
+from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying._geo_files import write_layers
 from stopgrad.migrations.settings import migrate_settings
 
@@ -63,6 +64,22 @@ def test_nor_does_it_in_a_table_of_measurements():
     rows = [f"a.png\t{name}\tPolygon\t{x}\t5" for name, x in (("p", 5), ("Region*", 15), ("q", 25))]
     table = "\n".join(["Image\tClassification\tROI\tCentroid X px\tCentroid Y px", *rows])
     assert letters(tiles(labels=text(table))) == "p-q-"
+
+
+@pytest.mark.parametrize("column", ["class", "Classification"])
+def test_classes_of_detections_count_only_if_the_user_says_so(column):
+    cells = {"p": 5, "q": 25}
+    if column == "class":
+        file = Path(qupath(*((name, shapely.Point(x, 5)) for name, x in cells.items())))
+        file.write_bytes(file.read_bytes().replace(b"annotation", b"cell"))
+    else:
+        rows = [f"a.png\tCell\t{name}\tPolygon\t{x}\t5" for name, x in cells.items()]
+        file = text(
+            "\n".join(["Image\tObject type\tClassification\tROI\tCentroid X px\tCentroid Y px", *rows])
+        )
+    with pytest.raises(UsageError, match=rf"2 detections.* data\.label={column}$"):
+        tiles(labels=file)
+    assert letters(tiles(labels=file, label=column)) == letters(tiles(labels=file, rules=5)) == "p-q-"
 
 
 def test_the_tiles_of_a_stroke_are_one_group():

@@ -16,7 +16,7 @@ from stopgrad.data.usual_names import counted, some
 from stopgrad.errors import UsageError
 from stopgrad.labels.shapes.positions import PIXELS
 from stopgrad.labels.tables.spreadsheet import Row, clean, read_bytes, read_text
-from stopgrad.labels.tools.qupath import REGION, region_notes
+from stopgrad.labels.tools.qupath import DETECTIONS, REGION, check_detections, region_notes
 
 SUFFIXES = (".geojson", ".gpkg", ".shp")
 _STARTS = {".gpkg": b"SQLite format 3", ".shp": b"\0\0\x27\x0a"}
@@ -51,7 +51,7 @@ def read_layer(file: Place, settings: DataSettings, scenes_are_mapped: bool) -> 
     """Read the only layer of a file, or the one that the settings name; `UsageError` if that fails."""
     name = settings.label_layer
     if file.suffix.lower() not in _STARTS:
-        return _of_geojson(file, scenes_are_mapped, settings.options.tools)
+        return _of_geojson(file, scenes_are_mapped, settings)
     if not read_bytes(file).startswith(_STARTS[file.suffix.lower()]):  # else GDAL would guess its format
         raise UsageError(f"is no {file.suffix} file, or is damaged")
     if isinstance(file, Path):
@@ -100,7 +100,7 @@ def _by_gdal(path: Path, name: str | None) -> Layer:
     return _of_gis(geometries, dict(zip(about["fields"], columns, strict=True)), system)
 
 
-def _of_geojson(file: Place, scenes_are_mapped: bool, knows_regions: bool) -> Layer:
+def _of_geojson(file: Place, scenes_are_mapped: bool, settings: DataSettings) -> Layer:
     """Read GeoJSON. GDAL would refuse QuPath's lists of features, and take its pixels for degrees."""
     shapely, (text, _) = require("shapely", "geo"), read_text(file)
     try:
@@ -111,9 +111,11 @@ def _of_geojson(file: Place, scenes_are_mapped: bool, knows_regions: bool) -> La
         ]
         attributes = [one.get("properties") or {} for one in features]
         if any(_OF_QUPATH & one.keys() or isinstance(one.get("classification"), dict) for one in attributes):
-            return _of_qupath(geometries, attributes, knows_regions)
+            return _of_qupath(geometries, attributes, settings)
         stated = content.get("crs") if isinstance(content, dict) else None
         system = _code_of(stated["properties"]["name"]) if stated else None
+    except UsageError:
+        raise
     except (ValueError, TypeError, LookupError, AttributeError, shapely.errors.ShapelyError) as error:
         raise UsageError(f"is no valid GeoJSON: {some([str(error)])}") from error
     if system is None and not scenes_are_mapped:
@@ -155,7 +157,7 @@ def _of_gis(geometries: Any, columns: dict[str, Any], system: str | None) -> Lay
     return _layer(geometries, others | {"label": labels}, system)._replace(notes=notes)
 
 
-def _of_qupath(geometries: Any, attributes: list[dict[str, Any]], knows_regions: bool) -> Layer:
+def _of_qupath(geometries: Any, attributes: list[dict[str, Any]], settings: DataSettings) -> Layer:
     """Return QuPath's objects. It shows a class within another as "Tumor: Positive"."""
 
     def name_of(given: Any) -> Any:
@@ -170,16 +172,18 @@ def _of_qupath(geometries: Any, attributes: list[dict[str, Any]], knows_regions:
     for at in predicted:
         classes[at] = names[at] = None
     notes = [_UNCHANGED.format(counted(len(predicted), "tile"))] if predicted else []
-    if knows_regions and (regions := [at for at, name in enumerate(classes) if name == REGION]):
+    if settings.options.tools and (regions := [at for at, name in enumerate(classes) if name == REGION]):
         for at in regions:
             classes[at] = names[at] = None
         notes += region_notes(len(regions))
     kinds = [one.get("objectType") or one.get("object_type") for one in attributes]
-    cells = [at for at, kind in enumerate(kinds) if kind in ("cell", "detection") and classes[at]]
+    cells = [at for at, kind in enumerate(kinds) if kind in DETECTIONS and classes[at]]
     if cells and any(name for name, kind in zip(classes, kinds, strict=True) if kind == "annotation"):
         for at in cells:  # they would cut holes into the annotation around them
             classes[at] = names[at] = None
         notes.append(f"not used: {counted(len(cells), 'detection')}, since annotations have classes")
+    else:
+        check_detections(len(cells), "class", settings)
     columns = {"class": classes, "name": names} if any(names) else {"class": classes}
     return _layer(geometries, columns, PIXELS)._replace(notes=tuple(notes))
 

@@ -103,8 +103,8 @@ def export_in_rows(name: str, rows: Iterator[Row], settings: DataSettings) -> Ex
             return label_studio.read_annotations(records, settings.label, partial(_has_other_role, settings))
         if via.ATTRIBUTES in header and "filename" in header:
             return via.read_via(records, settings.label)
-        if export := read_measurements(header, records):
-            return export._replace(label=settings.label or export.label)
+        if export := read_measurements(header, records, settings):
+            return export
     return None
 
 
