@@ -153,7 +153,9 @@ def _of_gis(geometries: Any, columns: dict[str, Any], system: str | None) -> Lay
     ]
     unchanged = sum(label in (None, "") for label in labels)
     notes = (_UNCHANGED.format(counted(unchanged, "tile")),) if unchanged else ()
-    others = {name: column for name, column in columns.items() if name not in ("class", AS_WRITTEN)}
+    others = {
+        name: column for name, column in columns.items() if name not in ("class", "confidence", AS_WRITTEN)
+    }
     return _layer(geometries, others | {"label": labels}, system)._replace(notes=notes)
 
 
