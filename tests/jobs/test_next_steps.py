@@ -152,6 +152,11 @@ def adapting(user, monkeypatch, dying_at):
     write_rows(
         Path("labels.csv"), [["file", "label"], *((f"{i:03}.png", kind(f"{i:03}.png")) for i in range(60))]
     )
+    slides = adapt("sorted", Path("slides"))  # the labels then show that its subfolders are no classes
+    halves = ((f"{'abc'[i % 3]}/{i:03}.png", "xy"[i % 2]) for i in range(60))
+    write_rows(Path("halves.csv"), [["file", "label"], *halves])
+    user.type("stopgrad classify slides --labels halves.csv --out halves-classes.csv")
+    user.follow_report(slides)
     for name in ("refused", "unfinished"):
         Path(shutil.copytree(run, name), "summary.json").unlink()
     user.follow(user.type("stopgrad refit refused --labels labels.csv --out refitted", 2).err)
