@@ -273,6 +273,16 @@ def test_classify_remembers_its_table_but_the_page_does_not_write_it(prepared_ru
     assert sg.classify(prepared_run)["labels"] == 21
 
 
+@pytest.mark.parametrize("lost", ["finding", "donor"])
+def test_a_remembered_table_is_not_read_without_a_column_that_was_named(prepared_run, lost):
+    columns = {"finding": lambda i: "xy"[i % 2], "donor": lambda i: i // EACH}
+    table = table_of(range(20), lambda i: "ab"[i % 2], **columns)
+    record_of(prepared_run, table, label="finding", group="donor").remember_given()
+    write(table, [{name: cell for name, cell in row.items() if name != lost} for row in read(table)])
+    with pytest.raises(UsageError, match=lost):
+        record_of(prepared_run)
+
+
 def classes_of_later_images(run, **more):
     result = sg.classify(run, data=paint("later", range(100, 112)), quiet=True, **more)
     return {row["name"] for row in result["classes"]}

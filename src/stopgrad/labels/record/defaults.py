@@ -33,6 +33,7 @@ class Defaults:
         usual: those before the user's changes. A table need not have their columns.
         last: the table that was last written.
         given: the table that `classify`, `refit` or `finetune` was last given, if it holds in place of that.
+        needed: the columns with which that was read. It is refused if it has lost one.
         has_groups: whether the run's own table may name groups, which then hold beside any other table.
     """
 
@@ -41,6 +42,7 @@ class Defaults:
     usual: DataSettings = field(default_factory=DataSettings)
     last: Path | None = None
     given: Place | None = None
+    needed: Collection[str] = ()
     has_groups: bool = False
     notes: list[str] = field(default_factory=list)
 
@@ -61,7 +63,7 @@ class Defaults:
         if labels is None and "given" in stored and not (writing and found.last):  # the page hides no answer
             if (given := places.given) is None:
                 found.notes.append(_about_missing(stored["given"], is_derived and not found.last))
-            found.given = given
+            found.given, found.needed = given, stored.get("given_columns", ()) if given else ()
         is_lost = bool(stored.keys() & {"table", "given"}) and not (found.last or places.given)
         if is_derived and is_copy(settings.labels):
             found.of_run = without_columns(found.of_run).but(labels=settings.labels, label_kind="classes")

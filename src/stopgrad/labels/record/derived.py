@@ -64,7 +64,7 @@ def _refer(record: Record, places: Places) -> None:
         places.remember(record.path, finder.columns, copied=True)
         back_up(places)
     elif top is not None and not top.is_at(base):
-        places.remember_given(top.place, finder.columns)
+        places.remember_given(top.place, finder.columns_in(top))
 
 
 def _as_table(record: Record, tested: Collection[str]) -> str:

@@ -63,6 +63,10 @@ class Finder:
         )
         return {name: value for name, value in now.items() if value != before[name]}
 
+    def columns_in(self, table: Table) -> dict[str, Any]:
+        """Return those of the `columns` that a table has."""
+        return {name: value for name, value in self.columns.items() if getattr(table.settings, name) == value}
+
     def open(self, labels: LabelsLike) -> Layers:
         """Return the tables for the argument ``labels`` of a command."""
         last, given = self.defaults.last, self.defaults.given
@@ -237,6 +241,8 @@ class Finder:
         bare = without_columns(settings).but(label_kind="auto")
         usual = self.defaults.usual
         free = [key for key in COLUMNS if not strict or getattr(settings, key) == getattr(usual, key)]
+        if strict:
+            free = [key for key in free if key not in self.defaults.needed]
         if self.folder.has_columns and self.folder.groups:
             free.append("group")
         tried = []

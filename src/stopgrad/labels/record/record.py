@@ -305,7 +305,7 @@ class Record:
         if self.own and (table is None or table.is_file):
             given = None if table is None or table.is_at(last) else table.place
             with suppress(OSError):  # labels can be used where nothing can be written
-                self._places.remember_given(given, self.finder.columns)
+                self._places.remember_given(given, self.finder.columns_in(table) if table else {})
 
     def _remember_written(self, copied: bool = False) -> None:
         if self.top and self.top.can_write and self.path.exists():
