@@ -31,7 +31,7 @@ from stopgrad.jobs.labelling.checks import Forecast
 from stopgrad.jobs.labelling.commands import beside, out_for
 from stopgrad.jobs.labelling.improving import compared, discard, finetuning, improvement_of, refitting
 from stopgrad.jobs.labelling.labelling import Labelling
-from stopgrad.jobs.labelling.sampler import Estimate, Question
+from stopgrad.jobs.labelling.sampler import Question, SharesEstimate
 from stopgrad.jobs.tables import check_result
 from stopgrad.label_page.device_lock import DEVICE
 from stopgrad.label_page.process import Job, Step, reason_of
@@ -327,7 +327,7 @@ class Background:
     def _estimate(self, question: Question) -> None:
         sampler, self._task, self._step = self.work.sampler, ESTIMATING, None
         sampler.due = None
-        if (estimate := self._on_all_images(ESTIMATING, partial(Estimate.of, question))) is not None:
+        if (estimate := self._on_all_images(ESTIMATING, partial(SharesEstimate.of, question))) is not None:
             sampler.estimates[question] = estimate
         if sampler.due == question:  # the page asks again
             sampler.due = None

@@ -1,6 +1,6 @@
 """The shares in each sample as the page shows them, and the random images that narrow their intervals.
 
-A request only reads the last `Estimate`. The next one is made in the background.
+A request only reads the last `SharesEstimate`. The next one is made in the background.
 """
 
 from typing import NamedTuple
@@ -25,7 +25,7 @@ class Question(NamedTuple):
     without: tuple[str, ...] = ()
 
 
-class Estimate(NamedTuple):
+class SharesEstimate(NamedTuple):
     """The shares of the ``samples`` with these ``labels``, and the ``rows`` to ask for next."""
 
     labels: Labels
@@ -34,7 +34,7 @@ class Estimate(NamedTuple):
     rows: list[int]
 
     @classmethod
-    def of(cls, question: Question, source: ImageSource, record: Record) -> "Estimate":
+    def of(cls, question: Question, source: ImageSource, record: Record) -> "SharesEstimate":
         """Classify all images."""
         labels = record.read().labels
         rows, shares = next_directed(source, record, AHEAD, *question)
@@ -59,9 +59,9 @@ class Sampler:
     def __init__(self, record: Record) -> None:
         self._record = record
         self.due: Question | None = None
-        self.estimates: dict[Question, Estimate] = {}
+        self.estimates: dict[Question, SharesEstimate] = {}
 
-    def estimate(self, question: Question, changes: int = 1) -> Estimate | None:
+    def estimate(self, question: Question, changes: int = 1) -> SharesEstimate | None:
         """Return the last estimate, if any. After so many ``changes`` of the labels, a new one is `due`."""
         labels, last = self._record.read().labels, self.estimates.get(question)
         if len(labels.classes) < 2:
