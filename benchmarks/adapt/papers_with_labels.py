@@ -102,7 +102,7 @@ def main() -> None:
     if not folder.config.exists():
         request = _Request(given.run, given.labels, None, None, None, {"device": "cpu"}, 0.0)
         _prepare(request, folder, 2 * given.seconds, time.monotonic())
-    settings, training_set = validate(read_yaml(folder.config)), TrainingSet.read(folder.material)
+    settings, training_set = validate(read_yaml(folder.config)), TrainingSet.read(folder.training_set)
     lines: list[list[object]] = [["way", "accuracy in %", "steps"]]
     with freed_memory_kept():
         for way in WAYS:

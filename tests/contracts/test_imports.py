@@ -52,9 +52,11 @@ PARTNERS = {"data", "labels"}
 MIGRATIONS = {
     **dict.fromkeys(("checkpoints", "exports", "metrics", "settings"), "stored"),
     "vectors": "embedding",
+    "pieces": "embedding",
     "outputs": "jobs",
     "finetuning": "jobs",
     "trials": "lab",
+    "scales": "lab",
     "paths": "runs",
 }
 

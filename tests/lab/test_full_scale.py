@@ -21,6 +21,7 @@ from stopgrad.lab.ledger.schema import Result, Trial
 from stopgrad.lab.ledger.store import DEFAULT, TrialStore
 from stopgrad.lab.ledger.trials import as_begun
 from stopgrad.lab.papers import EXPERIMENTS
+from stopgrad.migrations import scales
 from stopgrad.runs.loading import load_run
 from stopgrad.stored.checkpoint import load_checkpoint, save_checkpoint
 from stopgrad.stored.run import RunFolder
@@ -166,7 +167,7 @@ def test_the_plan_measures_real_steps_and_names_what_cannot_start(reproduce, ran
 @pytest.mark.parametrize("earlier", [False, True])
 def test_stored_trials_give_the_table_also_with_the_probe_of_earlier_releases(earlier, reproduce, ran):
     layouts.cifar10(Path())
-    scale = SCALES["cifar10"].former() if earlier else SCALES["cifar10"]
+    scale = scales.former(SCALES["cifar10"]) if earlier else SCALES["cifar10"]
     store = TrialStore(DEFAULT)
     for job in runner.plan([EXPERIMENTS["tian2021-tbl9"].at(scale)], 3).values():
         store.put(job.trial, Result({"linear_probe": 0.1 * job.trial.arguments["seed"]}), 1.0)
@@ -228,7 +229,7 @@ def test_a_stopped_trial_keeps_its_rules(tmp_path):
 def test_one_merged_trial_does_not_hide_the_finished_table_of_version_0_3(reproduce, ran):
     layouts.cifar10(Path())
     claim, scale, store = EXPERIMENTS["tian2021-tbl9"], SCALES["cifar10"], TrialStore(DEFAULT)
-    former = [job.trial for job in runner.plan([claim.at(scale.former())], 1).values()]
+    former = [job.trial for job in runner.plan([claim.at(scales.former(scale))], 1).values()]
     for trial in (*former, claim.at(scale).trials()["learned"][1]):
         store.put(trial, Result({"linear_probe": 0.5}), 1.0)
     said = reproduce("tian2021", "--scale=cifar10", "--data-dir=.", "--seeds=1", "--plan", "--json").json

@@ -253,13 +253,14 @@ def _continued(
 ) -> "Experiment":
     """Return an experiment at a scale, or at an earlier version of it if the store has more trials there."""
     from stopgrad._utils.progress import warn
+    from stopgrad.migrations.scales import former, unchecked
 
     earlier = {
         "splits that ignore the folder's own groups and splits, which can raise all accuracies": drawn,
-        "the earlier recipe, which differs from the authors' code": drawn.unchecked(),
+        "the earlier recipe, which differs from the authors' code": unchecked(drawn),
     }
     if not scale.changes and not scale.linear_changes:
-        earlier["the settings of version 0.3 and our linear probe"] = drawn.former()
+        earlier["the settings of version 0.3 and our linear probe"] = former(drawn)
     chosen, difference = experiment.at(scale), None
     for words, version in earlier.items():
         fuller = store.fuller(chosen, experiment.at(version), seeds)

@@ -27,6 +27,7 @@ from stopgrad.data.files.caches.space import cache_folder
 from stopgrad.embedding.keys import NO_CONTENT, NO_KEY
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.vector_files import Floats, rows_at_once
+from stopgrad.migrations.pieces import complete_records
 
 RECORD: list[Any] = [("key", "<i8"), ("content", "<i8"), ("cut", "?"), ("loss", "<f4", (2,))]
 """What is known about a vector: its two keys, whether its image has content that was cut off, and the
@@ -259,12 +260,9 @@ def read_piece(file: Path) -> Piece | None:
 def _piece(array: NDArray[Any], source: Path | NDArray[Any]) -> Piece:
     records, fields = np.zeros(len(array), RECORD), array.dtype.names or ()
     records["loss"] = np.nan
-    if not fields:  # release 0.3 stored the keys alone, and its pieces have no other record
-        records["key"] = array
     for name in {name for name, *_ in RECORD}.intersection(fields):
         records[name] = array[name]
-    if "content" not in fields:  # its keys of images in shards came from their content
-        records["content"] = records["key"]
+    complete_records(records, array)
     return Piece(records, source, "vector" in fields)
 
 

@@ -17,10 +17,10 @@ def take_up_delivery(folder: RunFolder) -> None:
         staged.small_run.rename(place)
     if not staged.small_run.exists():
         shutil.rmtree(staged.path, ignore_errors=True)
-    if small.material.is_file():  # the folders were swapped, but the labels not yet passed on
+    if small.training_set.is_file():  # the folders were swapped, but the labels not yet passed on
         Places(folder.path, "").remember(Places(small.path, "").last or small.label_table, {})
-        small.material.unlink()
-    elif folder.material.is_file() and folder.summary.is_file() and not small.path.exists():
+        small.training_set.unlink()
+    elif folder.training_set.is_file() and folder.summary.is_file() and not small.path.exists():
         about = Run(folder.path).summary["finetuned"]
         if about["delivered"] == "teacher":
             small.path.mkdir()

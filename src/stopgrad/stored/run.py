@@ -72,7 +72,7 @@ class RunFolder:
     known_vectors = _Inside("known-vectors")
     cheap_head = _Inside("cheap-head.pt")
     cheap_vectors = _Inside("cheap-vectors")
-    material = _Inside("material.pt")
+    training_set = _Inside("material.pt")
     teacher_run = _Inside("teacher")
     small_run = _Inside("small-network")
     sheet = _Inside("views.png")
@@ -107,7 +107,7 @@ class RunFolder:
         if self.summary.is_file():
             return False
         is_prepared = RunFolder(self.teacher_run).is_run() or self.label_table.is_file()
-        return self.material.is_file() or (is_prepared and not self.config.is_file())
+        return self.training_set.is_file() or (is_prepared and not self.config.is_file())
 
     def check_finished(self) -> None:
         """Raise `UsageError` for an unfinished fine-tuning, whose network has not been tested."""

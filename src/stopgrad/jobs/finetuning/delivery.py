@@ -57,7 +57,7 @@ def deliver(folder: RunFolder, teacher: Path) -> dict[str, Any]:
     """Finish a run whose training has ended, and return its summary."""
     if not folder.summary.is_file():
         _put_teacher_first(folder, teacher)
-    folder.material.unlink(missing_ok=True)
+    folder.training_set.unlink(missing_ok=True)
     shutil.rmtree(spare_teacher(folder).path, ignore_errors=True)
     remove_leftovers(folder.path)
     return dict(Run(folder.path).summary)

@@ -339,12 +339,12 @@ def _prepare(request: _Request, folder: RunFolder, seconds: float | None, until:
     if request.run == folder.teacher_run:
         folders.own.record.remember_given()
     keep_teacher(folder, source.loaded.folder)
-    training_set.save(folder.material)
+    training_set.save(folder.training_set)
     write_settings(folder, settings)
 
 
 def _train(request: _Request, folder: RunFolder, is_new: bool) -> None:
-    training_set, changes = TrainingSet.read(folder.material), request.changes
+    training_set, changes = TrainingSet.read(folder.training_set), request.changes
     if not is_new:
         _check_resumed(folder, training_set.about["asked"], request)
     settings = validate(read_yaml(folder.config))

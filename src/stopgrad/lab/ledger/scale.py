@@ -34,7 +34,7 @@ from stopgrad.data.standard.stl10 import STL10
 from stopgrad.data.standard.tiny_imagenet import TINY_IMAGENET
 from stopgrad.errors import UsageError, unknown
 from stopgrad.lab.ledger.folder_guard import check_reading, has_own_splits
-from stopgrad.lab.ledger.protocols import BYOL, HALVAGAL, OF_PAPER, RAFT, RAFT_ASSUMED, ZHANG, Protocol
+from stopgrad.lab.ledger.protocols import BYOL, HALVAGAL, OF_PAPER, ZHANG, Protocol
 
 FOLDER = "folder"
 ISOLOSS_CODE = "isoloss-code"
@@ -117,23 +117,6 @@ class Scale:
         if recipe["view_size"] == base["view_size"]:  # otherwise the authors have no views for such images
             changes["views"] = recipe["views"]
         return changes
-
-    def unchecked(self) -> "Scale":
-        """Return the scale as it was before its recipes were checked against the authors' code."""
-        protocols = dict(self.protocols)
-        if protocols.get("raft2021") == RAFT.but(**self.linear_changes):
-            protocols["raft2021"] = RAFT_ASSUMED.but(**self.linear_changes)
-        return replace(self, as_published=False, protocols=protocols)
-
-    def former(self) -> "Scale":
-        """Return the scale of version 0.3, to find and complete the trials that it has stored.
-
-        It used our own linear probe, read ImageNet like any folder, and shortened no arm on photographs.
-        """
-        scale = replace(self, protocols={}, corrections={}, replaces_arms=False, as_published=False)
-        if self.data != ILSVRC:
-            return scale
-        return replace(scale, data=FOLDER, dir=None if self.dir is None else images_in(self.dir))
 
     def changed(self, changes: Mapping[str, Any]) -> "Scale":
         """Return the scale with other settings of its runs. Those below ``linear`` change its protocols.

@@ -23,6 +23,7 @@ from stopgrad.lab.ledger.store import DEFAULT, TrialStore
 from stopgrad.lab.page import html, markdown, shipped
 from stopgrad.lab.page.theory_vs_runs import record
 from stopgrad.lab.papers import EXPERIMENTS
+from stopgrad.migrations.scales import former
 from stopgrad.report.page import write_page
 
 PAGE = Path("docs/results") / markdown.OVERVIEW
@@ -116,7 +117,7 @@ def _at(row: Row, store: TrialStore, scale: str, images: str | None) -> Row | No
         return None
     found = replace(SCALES[scale], images=images)
     own = row.experiment.at(found)
-    chosen = store.fuller(own, row.experiment.at(found.former()))
+    chosen = store.fuller(own, row.experiment.at(former(found)))
     if chosen is not own:
         chosen = replace(
             chosen, compared="These trials have the settings of version 0.3: no arm is shortened."

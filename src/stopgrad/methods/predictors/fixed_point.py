@@ -13,10 +13,8 @@ from typing import Self
 
 import numpy as np
 import torch
-import torch.distributed as dist
 from torch import Tensor
 
-from stopgrad._utils.ranks import world_size
 from stopgrad.errors import UsageError
 
 Array = Tensor | np.ndarray
@@ -88,15 +86,6 @@ class PairMoments:
     def merge(self, other: "PairMoments") -> Self:
         """Add all pairs of ``other``."""
         return self._merge(other.count, other.means, other._sums)
-
-    def of_all_ranks(self) -> "PairMoments":
-        """Return the moments of all processes of ``torch.distributed``. All must call it together."""
-        parts, whole = [self] * world_size(), PairMoments(self.means.shape[1])
-        if len(parts) > 1:
-            dist.all_gather_object(parts, self)
-        for part in parts:
-            whole.merge(part)
-        return whole
 
     def solve(self, ridge: float = RIDGE, power: float = POWER, width: int | None = None) -> Solution:
         """Return the modes whose correlation is positive; constant features get weight 0.

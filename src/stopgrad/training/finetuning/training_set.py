@@ -16,7 +16,7 @@ from stopgrad.config.schema import RunSettings
 from stopgrad.data.skipped import Skipped
 from stopgrad.data.sources import IMAGENET_MEAN, IMAGENET_STD, ArrayPart, Dataset, for_channels
 from stopgrad.stored.checkpoint import load_tensors, save_tensors
-from stopgrad.stored.formats import MATERIAL
+from stopgrad.stored.formats import TRAINING_SET
 
 LABELLED = 0.2
 """Least number of labelled images in an epoch, as a share of all. They are repeated to reach it."""
@@ -52,7 +52,7 @@ class TrainingSet:
     @classmethod
     def read(cls, file: Path) -> "TrainingSet":
         """Read what `save` wrote; `UsageError` if it is missing or damaged."""
-        stored = load_tensors(file, MATERIAL)[1]
+        stored = load_tensors(file, TRAINING_SET)[1]
         return cls(pseudo_labels=stored.pop("opinions"), **stored)
 
     @classmethod
@@ -69,7 +69,7 @@ class TrainingSet:
         """Write the file, whole or not at all."""
         stored = dict(vars(self))
         stored["opinions"] = stored.pop("pseudo_labels")
-        save_tensors(file, MATERIAL, stored)
+        save_tensors(file, TRAINING_SET, stored)
 
     def epoch(self) -> Tensor:
         """Return the rows of an epoch. Labels are repeated, those of small classes more often."""
