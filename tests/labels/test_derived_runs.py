@@ -16,7 +16,7 @@ import pytest
 import stopgrad as sg
 from stopgrad.classifiers.labels import CHOSEN, Entry
 from stopgrad.errors import UsageError
-from stopgrad.jobs.finetuning import delivery
+from stopgrad.jobs.finetuning import delivery, preparing
 from stopgrad.jobs.finetuning.folders import TrainingFolders
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inputs import Inputs
@@ -367,6 +367,16 @@ def test_a_training_that_has_not_begun_does_without_its_parent_and_keeps_its_ign
         assert sg.finetune("runs/two", resume=True, quiet=True)["finetuned"]["is_continued"]
     assert seen_by("runs/two")[0] == FIRST
     assert finetune("runs/two", "runs/three")["finetuned"]["asked"]["ignore"] == '"blur"'
+
+
+def test_a_withheld_image_that_is_learned_from_a_second_folder_tests_nothing(first):
+    paint("other", range(24))
+    theirs = table_of(range(24), lambda i: FIRST[f"{i}.png"], "theirs.csv")
+    folders = TrainingFolders.open(Inputs.open(first, device="cpu"), {"name": "other"}, FIRST, theirs)
+    has_copy = np.array([int(Path(name).stem) < 24 for name in folders.own.record.ids])
+    held = folders.own.held
+    assert 0 < has_copy[held].sum() < held.sum()
+    assert (preparing._copies_of_trained(folders)[held] == has_copy[held]).all()
 
 
 def test_a_second_folder_shares_the_groups_column_but_changes_no_column_of_the_first(first):

@@ -12,7 +12,7 @@ import numpy as np
 import torch
 
 from stopgrad._utils.progress import phase
-from stopgrad.classifiers.labels import Mask
+from stopgrad.classifiers.labels import Ints, Mask
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.sources import load_dataset
 from stopgrad.embedding.squares import LoadedSquares, read_squares
@@ -69,7 +69,7 @@ def load(
     )
     numbers = own.numbers(classes)
     # a withheld label of a class that is not learned is wrong for both, so it does not tell them apart
-    is_fair = own.held & checked & ~own.known.learned & ~_copies_of_trained(own)
+    is_fair = own.held & checked & ~own.known.learned & ~_copies_of_trained(folders)
     columns = {
         "images": images,
         "labels": torch.from_numpy(np.where(own.train & ~checked, numbers, -1)[rows]),
@@ -117,12 +117,21 @@ def _checked(own: LabelledFolder, is_seen: Mask, is_fair: Mask) -> Mask:
     return checked
 
 
-def _copies_of_trained(own: LabelledFolder) -> Mask:
-    """Return the labelled images (N,) that have the checksum of a learned one."""
-    part, rows = own.source.images.part, np.flatnonzero(own.known.labels.known)
+def _copies_of_trained(folders: TrainingFolders) -> Mask:
+    """Return the run's labelled images (N,) that have the checksum of a learned one, of either folder."""
+    own = _checksums(folders.own)
+    learned = own[folders.own.train]
+    if (other := folders.other) is not None and other.train.any():
+        learned = np.concatenate([learned, _checksums(other)[other.train]])
+    return np.isin(own, learned) & (own != 0)
+
+
+def _checksums(folder: LabelledFolder) -> Ints:
+    """Return the checksums (N,) of the labelled images, and 0 for the others."""
+    part, rows = folder.source.images.part, np.flatnonzero(folder.known.labels.known)
     checksums = np.zeros(len(part), np.int64)
     checksums[rows] = part.store.checksums(np.array([part.row(row) for row in rows.tolist()]), part.workers)
-    return np.isin(checksums, checksums[own.train]) & (checksums != 0)
+    return checksums
 
 
 def _loaded(
