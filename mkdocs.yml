@@ -27,6 +27,7 @@ exclude_docs: |
   results/ledger.html
   /tutorials/*
   !/tutorials/*.ipynb
+  !/tutorials/*.md
 plugins:
   - search
   - offline # the search works from the disk too
@@ -60,6 +61,7 @@ nav:
       - index.md
       - install.md
       - tutorials/classes.ipynb
+      - tutorials/study.md
       - how_it_works.md
       - limits.md
   - Classify:
@@ -67,6 +69,7 @@ nav:
       - guides/classify.md
       - guides/accuracy.md
       - guides/checking.md
+      - guides/results.md
       - guides/finetune.md
       - guides/shift.md
   - Data:
@@ -96,6 +99,7 @@ nav:
           - reference/labelling.md
           - reference/server.md
           - reference/classifier.md
+          - reference/results.md
           - reference/cascade.md
           - reference/shift.md
       - Data:

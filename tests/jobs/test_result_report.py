@@ -183,7 +183,7 @@ def test_only_the_networks_that_shaped_the_encoder_are_cited(in_scratch, stopgra
     assert f"version = {{{sg.__version__}}}" in cited["bibtex"]
 
     encoder = {"name": "resnet18", "weights": sources[2]["weights"]}
-    about = {"from": "first", "teacher": checksum_of_run(teacher)}
+    about = {"from": "moved/first", "teacher": checksum_of_run(teacher)}
     tuned = write_run("tuned", {"encoder": encoder, "self_training": {"classes": 2}}, finetuned=about)
     assert "anna" not in (made := Provenance()).describe(tuned)
     assert made.networks == ["net.pt", "facebook/dinov2-small"]

@@ -13,7 +13,6 @@ from stopgrad.methods.citations import NETWORKS, Citations
 from stopgrad.networks.hub import HUB
 from stopgrad.networks.patches import PATCHES
 from stopgrad.networks.weights import PRETRAINED
-from stopgrad.runs.lineage import relatives
 from stopgrad.stored.private_paths import without_paths
 from stopgrad.stored.run import Run, RunFolder
 
@@ -76,10 +75,10 @@ class Provenance:
     def _teacher(self, run: Run) -> str:
         about = run.summary.get("finetuned") or {}
         checksum = about.get("teacher") or about.get("asked", {}).get("RUN")
-        inner = (RunFolder(path).teacher_run for path in (run.path, run.path.parent))
-        for place in (*inner, Path(about.get("from", "")), *relatives(run.path)):
-            if checksum and checksum_of_run(place) == checksum:
-                return self._earlier(place)
+        for place in (run.folder.teacher_run, Path(about.get("from", "")), *run.path.parent.glob("*/")):
+            with suppress(OSError):
+                if checksum and checksum_of_run(place) == checksum:
+                    return self._earlier(place)
         return " (an earlier stopgrad run, which is no longer available)"
 
     def _earlier(self, run: Path) -> str:
