@@ -24,6 +24,7 @@ from stopgrad.report import classified
 from stopgrad.report.figures.samples import share_panels
 
 from ..prepared import draw
+from .conftest import write_rows
 
 CLASSES = ("red", "</script><img src=x>", "$main & %{y}")
 SLIDES = ("one", "two" if os.name == "nt" else "<two>")
@@ -93,6 +94,14 @@ def test_the_report_shows_the_result_and_keeps_text_as_text(slides):
     assert "New images</dt><dd>The accuracy was not measured" in page
     assert "fitted to 30 labels beforehand" in page
     assert not list(Path().glob("*.bak"))
+
+
+def test_each_way_to_divide_the_images_gets_one_figure(slides):
+    rows = [(name, LABELS.get(name, ""), f"P{at // 30}") for at, name in enumerate(IDS)]
+    write_rows(Path("labels.csv"), [("file", "label", "patient"), *rows])
+    _, page = reported(slides, labels="labels.csv", batch=1)
+    assert re.findall("<h2>Each (.*?)<", page) == ["group", "subfolder"]
+    assert figure_of(page)["data"][0]["text"] == ["P0", "P1", "P2"]
 
 
 def test_each_accuracy_says_what_it_is_about():

@@ -178,9 +178,11 @@ class LabelPage:
         """Return what is computed in the background, why it has failed, and the result of `classify`."""
         return self.background.state()
 
-    def classify(self, also: Literal["report", "folders"] | None = None) -> dict[str, Any]:
+    def classify(
+        self, shares: Samples | None = None, also: Literal["report", "folders"] | None = None
+    ) -> dict[str, Any]:
         """Write the table of classes in the background, and perhaps ``also`` a report or class folders."""
-        self.background.classify(also)
+        self.background.classify(also, shares.without if shares else ())
         return self._reply()
 
     def report(self) -> Response:

@@ -6,7 +6,7 @@ process.
 
 import atexit
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -70,6 +70,7 @@ class Background:
         self.improved: dict[str, Any] | None = None
         self._classified_from: object = None
         self._also = self._written = frozenset[str]()
+        self._without: Sequence[str] = ()
         self._cancel = Event()
         self._stop, self._retry, self._classify, self._improve = Event(), Event(), Event(), Event()
         self._failed = self._classify
@@ -95,7 +96,7 @@ class Background:
             self._thread.join()
         atexit.unregister(self.close)
 
-    def classify(self, also: str | None = None) -> None:
+    def classify(self, also: str | None = None, without: Sequence[str] = ()) -> None:
         """Write the table as soon as the vectors allow, with the labels of that moment.
 
         ``also`` is "report" or "folders". Once these are written, they are renewed with every table.
@@ -103,6 +104,7 @@ class Background:
         self.classified, self._asked_for = None, self._two_classes()
         waiting = self._also if self._classify.is_set() else self._written
         self._also = waiting | {also} if also else waiting
+        self._without = without
         self._ask(self._classify)
 
     def improve(self) -> None:
@@ -366,7 +368,9 @@ class Background:
         try:
             check_result(out)
             also = self._also
-            call = partial(call, **beside(out, also))
+            classes = work.record.read().labels.classes  # one may have been renamed since
+            without = [name for name in self._without if name in classes] if "report" in also else []
+            call = partial(call, **beside(out, also), without=without)
             if given.has_objects:
                 with DEVICE.for_background():
                     result = call(model=given.module)

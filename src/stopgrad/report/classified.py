@@ -37,13 +37,12 @@ class Sheet(NamedTuple):
 
 
 class Content(NamedTuple):
-    """What the report shows. ``way`` names the samples, and a regression has ``values`` for each."""
+    """What the report shows. ``samples["scene"]["a.tif"]`` has the values of a regression, or is empty."""
 
     name: str
     result: JsonObject
     sheets: Sequence[Sheet]
-    way: str
-    values: Mapping[str, Sequence[float]]
+    samples: Mapping[str, Mapping[str, Sequence[float]]]
     caveats: Sequence[str]
     methods: str
     references: Sequence[str]
@@ -52,14 +51,15 @@ class Content(NamedTuple):
 
 def render(content: Content) -> str:
     """Return the whole page."""
-    samples = _shares(content) if content.result["classes"] else _values(content)
+    figure = _shares if content.result["classes"] else _values
+    samples = {way: figure(content, way) for way in content.samples}
     sections = [
         section("classes", "Classes" if content.result["classes"] else "Images by value", _classes(content)),
-        *([section("samples", f"Each {content.way}", samples)] if samples else []),
+        *(section(way, f"Each {way}", drawn) for way, drawn in samples.items() if drawn),
         section("accuracy", "Accuracy", _accuracy(content)),
         section("methods", "Methods", _methods(content)),
     ]
-    has_charts = 'class="plot"' in samples
+    has_charts = any('class="plot"' in drawn for drawn in samples.values())
     return frame(escape(_title(content)), _header(content), sections, has_charts=has_charts)
 
 
@@ -105,7 +105,7 @@ def _statements(result: JsonObject) -> dict[str, str]:
         said["New images"] = "The accuracy was not measured."
     if apart := result["new_groups"]:
         said["Images of a new group"] = f"{apart['text']} right, with each random image's group held out."
-    if (apart := result.get("new_samples")) and not (apart["by"] == "group" and result["new_groups"]):
+    if (apart := result["new_samples"]) and not (apart["by"] == "group" and result["new_groups"]):
         said[f"Images of a new {apart['by']}"] = (
             f"{apart['text']} right, without any label of their own {apart['by']}."
         )
@@ -135,18 +135,18 @@ def _row(heading: str, pictures: Sequence[Picture]) -> str:
     return f'<span>{escape(heading)}</span><div class="{kind}">{cells}</div>'
 
 
-def _shares(content: Content) -> str:
+def _shares(content: Content, way: str) -> str:
     result = content.result
-    samples = {name or "(none)": one for name, one in result.get("shares", {}).get(content.way, {}).items()}
+    samples = {name or "(none)": one for name, one in result["shares"][way].items()}
     counted_in = {name for one in samples.values() for name in one["classes"]}
     classes = [one["name"] for one in _by_size(result) if one["name"] in counted_in]
-    if content.way == "all" or not classes:
+    if not classes:
         return ""
     reading = (
-        f"The share of each class among the images of a {content.way}{_without(result)}. The bars are 95 % "
+        f"The share of each class among the images of a {way}{_without(result)}. The bars are 95 % "
         f"intervals, which include the classifier's errors. Each panel has its own scale. {SAVE}"
     )
-    drawn = classes[: MOST_POINTS // len(samples)]
+    drawn = classes[: MOST_POINTS // len(content.samples) // len(samples)]
     parts = [drawn[start : start + PANELS] for start in range(0, len(drawn), PANELS)]
     figures = [panel("", share_panels(samples, part), reading, width=720) for part in parts]
     page = "".join(figures[:1])
@@ -155,7 +155,7 @@ def _shares(content: Content) -> str:
     if len(samples) * len(classes) > MOST_CELLS:
         shown = f"The figures show {len(drawn):,} of {len(classes):,} classes. " * (drawn != classes)
         return page + note(f"{shown}stopgrad classify --counts writes all the numbers to a table.")
-    head = [content.way, "images", "labelled", *map(escape, classes)]
+    head = [way, "images", "labelled", *map(escape, classes)]
     rows = [
         [escape(name), f"{one['images']:,}", f"{one['labels']:,}", *(_share(one, kind) for kind in classes)]
         for name, one in samples.items()
@@ -178,14 +178,15 @@ def _share(sample: JsonObject, name: str) -> str:
     return f"{100 * one['share']:.1f} ({100 * one['low']:.1f} to {100 * one['high']:.1f})"
 
 
-def _values(content: Content) -> str:
-    if not 1 < len(content.values) <= MOST_CELLS:
+def _values(content: Content, way: str) -> str:
+    samples = {name or "(none)": values for name, values in content.samples[way].items() if values}
+    if not 1 < len(samples) <= MOST_CELLS:
         return ""
     reading = (
-        f"The predicted values in each {content.way}: their median, quartiles, and 5th and 95th percentile. "
+        f"The predicted values in each {way}: their median, quartiles, and 5th and 95th percentile. "
         f"This is their spread, not an interval of the error. {SAVE}"
     )
-    return panel("", value_boxes(content.values, content.result["question"] or "value"), reading, width=720)
+    return panel("", value_boxes(samples, content.result["question"] or "value"), reading, width=720)
 
 
 def _accuracy(content: Content) -> str:
@@ -218,13 +219,13 @@ def _accuracy(content: Content) -> str:
 
 
 def _class_table(result: JsonObject) -> str:
-    classes, whole = _by_size(result), result.get("shares", {}).get("all", {}).get("")
+    classes, whole = _by_size(result), result["shares"]["all"][""]
     columns = {
         "class": [escape(one["name"]) for one in classes],
         "images": [f"{one['images']:,}" for one in classes],
         "labelled": [f"{one['labels']:,}" for one in classes],
     }
-    if whole and whole["classes"]:
+    if whole["classes"]:
         columns[f"share{escape(_without(result))}, %"] = [_share(whole, one["name"]) for one in classes]
     says = RANGES * (len(columns) > 3)
     if any(one["recall"] for one in classes):

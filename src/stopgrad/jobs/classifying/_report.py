@@ -15,7 +15,7 @@ from stopgrad.data.sources.objects import PYTHON
 from stopgrad.data.thumbnails import small_jpegs
 from stopgrad.data.usual_names import counted
 from stopgrad.jobs.classifying._classification import Classification
-from stopgrad.jobs.counts import ALL, main_way, samples_of
+from stopgrad.jobs.counts import WAYS, samples_of
 from stopgrad.jobs.provenance import Provenance, last_name
 from stopgrad.methods.citations import Citations, reference
 from stopgrad.report.classified import LABELLED, Content, Picture, Sheet, render
@@ -38,33 +38,32 @@ def report_of(result: Classification) -> str:
     """Return the report as HTML."""
     entries, model = result.entries(None, None, None), result.predictions.model
     settings, cited = result.embedded.source.settings, Citations(["stopgrad"])
-    way, samples = _samples(result)
-    values = defaultdict[str, list[float]](list)
-    for sample, value in zip(samples, result.table.get("value", ()), strict=False):
-        if value is not None:
-            values[sample or "(none)"].append(value)
+    samples = _samples(result)
     caveats = result.caveats + (
         [untested_note(model)] if is_untested(model) and not entries["fitted"] else []
     )
-    methods = " ".join(_methods(result, entries, way, cited))
+    methods = " ".join(_methods(result, entries, " and ".join(samples), cited))
     name = last_name(path_of(settings) or settings.name)
     if settings.name.partition(":")[0] == PYTHON:
         name = "Images from Python"
-    content = Content(
-        name, entries, _sheets(result), way, dict(sorted(values.items())),
-        caveats, methods, sorted(map(reference, cited)), cited.bibtex,
-    )  # fmt: skip
-    return render(content)
+    sheets = sorted(_sheets(result), key=lambda sheet: sheet.title in entries["without"])
+    references = sorted(map(reference, cited))
+    return render(Content(name, entries, sheets, samples, caveats, methods, references, cited.bibtex))
 
 
-def _samples(result: Classification) -> tuple[str, list[str]]:
-    """Return the way to divide the images that is shown, and the sample of each."""
+def _samples(result: Classification) -> dict[str, dict[str, list[float]]]:
+    """Return the different ways to divide the images, with the values of each sample, if any."""
     table = result.table
     ways = samples_of(result.embedded, table.get("group"), table.get("batch"))
     if "file" in table and len(set(ways.get("group", ()))) >= len(set(table["file"])):
-        ways.pop("group")  # scenes, or blocks of their tiles
-    ways = {way: parts for way, parts in ways.items() if parts != table.get("class")}
-    return (way := main_way(ways)), ways.get(way, [])
+        del ways["group"]  # scenes, or blocks of their tiles
+    shown: dict[str, dict[str, list[float]]] = {}
+    for way in sorted(ways, key=WAYS.index):
+        if ways[way] not in (table.get("class"), *(ways[other] for other in shown)):
+            shown[way] = {name: [] for name in sorted(set(ways[way]))}
+            for name, value in zip(ways[way], table.get("value", ()), strict=False):
+                shown[way][name] += [] if value is None else [value]
+    return shown
 
 
 def _sheets(result: Classification) -> list[Sheet]:
@@ -170,7 +169,7 @@ def _about_figures(entries: Mapping[str, Any], way: str, cited: Citations) -> It
             f"This bound is a confidence sequence ({cited('waudbysmith2020sequences')}), so it holds "
             "wherever the audit stops."
         )
-    if entries["classes"] and way != ALL:
+    if entries["classes"] and way:
         without = f" The shares leave out: {', '.join(entries['without'])}." if entries["without"] else ""
         if not entries["fitted"]:
             yield (
@@ -181,7 +180,7 @@ def _about_figures(entries: Mapping[str, Any], way: str, cited: Citations) -> It
         yield (
             f"For the share of each class in each {way}, labelled images were counted as they are, and the "
             "others by the classifier's probabilities. These were corrected by a logistic model with a "
-            f"random slope and intercept for each {way} and class, fitted to held-out labels, so that the "
+            "random slope and intercept for each sample and class, fitted to held-out labels, so that the "
             f"95 % intervals include the classifier's errors.{without}"
         )
     yield "The labels were taken as true."

@@ -3,6 +3,7 @@ import { make, ROOT } from "../page.js";
 import { Answers } from "./answers.js";
 import { button, counted, enlarge, loaded, picture, redraw, tickable, tickedIn } from "./elements.js";
 import { percent, statement } from "./statement.js";
+import { question } from "./shares.js";
 import { store } from "./store.js";
 import { Sight, View } from "./view.js";
 
@@ -161,7 +162,7 @@ export class Check extends View {
     this.tiles.inert = store.isChanging;
     const out = store.summary?.out, skipped = stage === "done" && store.state.skipped;
     redraw(this.next, [stage, out, skipped], () => [
-      ...(stage === "done" && out ? [button(`Write ${out}`, "", () => store.change("classify"), { className: "main" })] : []),
+      ...(stage === "done" && out ? [button(`Write ${out}`, "", () => store.change("classify", question()), { className: "main" })] : []),
       ...(skipped ? [make("a", { href: `${ROOT}label?skipped=true`, textContent: `Label ${counted(skipped, "skipped image")}` })] : []),
       ...(stage === "labels" ? [make("a", { href: `${ROOT}label`, textContent: "Label images one at a time" })] : []),
     ]);

@@ -2,6 +2,7 @@
 import { copier, make } from "../page.js";
 import { button, counted, note, number, redraw, sentence } from "./elements.js";
 import { moreLink } from "./more.js";
+import { question } from "./shares.js";
 import { address, store, viewAddress } from "./store.js";
 
 const CONFUSIONS = 3; // that are listed
@@ -66,9 +67,9 @@ export class Summary {
       "div", { className: "buttons" }, button("Start", "", () => store.change("improve", {}, close)), button("Not now", "", close),
     ));
     this.improve = button("Improve the encoder", "", () => { this.offer.hidden = false; });
-    this.write = button("Write classes.csv", "", () => store.change("classify"), { className: "main" });
+    this.write = button("Write classes.csv", "", () => store.change("classify", question()), { className: "main" });
     this.others = [["Write a report", "report"], ["Copy into class folders", "folders"]]
-      .map(([words, also]) => button(words, "", () => store.change("classify", {}, undefined, { also })));
+      .map(([words, also]) => button(words, "", () => store.change("classify", question(), undefined, { also })));
     const copy = copier("Copy the command", () => store.summary.command);
     this.element = make(
       "div", { hidden: true }, this.figures, this.skipped, make("h2", { textContent: "Classify all images" }),
