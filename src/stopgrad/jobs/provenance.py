@@ -57,7 +57,8 @@ class Provenance:
     def _adapted(self, run: Run) -> str:
         about: Any = run.summary.get("adapted") or {}
         sources = [
-            f"{self._network(one['weights'], one.get('model'))} at {one.get('size')} pixels"
+            self._network(one["weights"], one.get("model"))
+            + f" at {one.get('size')} pixels" * bool(one.get("size"))
             for number, one in enumerate(run.settings.get("sources", ()))
             if _is_used(number, one, about)
         ]

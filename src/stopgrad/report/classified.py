@@ -122,7 +122,8 @@ def _classes(content: Content) -> str:
     says = "Labelled images have a green frame. All others are predictions, and may be wrong."
     if sum(one["images"] > 0 for one in content.result["classes"] or ()) > len(content.sheets):
         says += f" Only the {len(content.sheets):,} largest classes have pictures."
-    return f'{note(says)}<div class="contacts">{sheets}</div>'
+    across = max((len(row) for sheet in content.sheets for row in sheet.rows.values()), default=1)
+    return f'{note(says)}<div class="contacts" style="--across:{max(across, 3)}">{sheets}</div>'
 
 
 def _row(heading: str, pictures: Sequence[Picture]) -> str:
