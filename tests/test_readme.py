@@ -20,6 +20,7 @@ from stopgrad.training import trainer
 
 from .adaptation.savings import batch_quickly, narrow_encoders
 from .adaptation.tiny_networks import publish
+from .jobs.conftest import paint, rows_of, write_rows
 
 ROOT = Path(__file__).parents[1]
 README = (ROOT / "README.md").read_text("utf-8")
@@ -143,3 +144,24 @@ def test_the_commands_of_the_guides_work_as_they_stand(stopgrad, tmp_path, monke
         follow(page, stopgrad)
     for name in ("runs/first/report.html", "trained/model.safetensors", "vectors.npz", "page.html"):
         assert (tmp_path / name).is_file()
+
+
+@pytest.mark.usefixtures("photos")
+@pytest.mark.ci
+def test_the_commands_of_the_study_work_as_they_stand(stopgrad, monkeypatch):
+    monkeypatch.setattr("stopgrad.adaptation.sources.DEFAULTS", {})
+    for slide in range(3):
+        paint(Path(f"slides/HE-0{slide}"), range(80 * slide, 80 * slide + 80))
+
+    def answering(*words):
+        ended = stopgrad(*words)
+        if "--suggest" in words:
+            rows = rows_of("labels.csv")
+            for row in rows:
+                row["label"] = ("tumor", "stroma", "empty")[int(row["id"][-7:-4]) % 3]
+            write_rows(Path("labels.csv"), [list(rows[0]), *(list(row.values()) for row in rows)])
+        return ended
+
+    follow(ROOT / "docs/tutorials/study.md", answering)
+    assert "<dt>This table</dt><dd>At least" in Path("result.html").read_text("utf-8")
+    assert len(list(Path("curated/tumor").iterdir())) == 80
