@@ -61,7 +61,7 @@ def test_a_lasso_holds_what_it_encloses_and_saves_only_the_visible_grid(start):
 def test_a_grid_that_does_not_fit_the_window_is_scrolled_through_first(start):
     labels, page = give(), start("map", height=420)
     page.get_by_role("button", name="mucosa 50").click()
-    expect(page.get_by_text("Scroll through all images")).to_be_visible()
+    expect(page.get_by_text("Scroll to see")).to_be_visible()
     grid = ticks(page)
     assert {kind(name) for name in grid} == {"mucosa"}
     press(page, "2")
@@ -133,7 +133,7 @@ def test_find_more_saves_the_ticked_and_undo_brings_the_grid_back(start):
     press(page, "Enter")
     assert table() == labels | dict.fromkeys(chosen, "tumor")
     assert set(grid).isdisjoint(ticks(page))
-    expect(page.get_by_text("19 images refused")).to_be_visible()
+    expect(page.get_by_text("7 images refused")).to_be_visible()
     press(page, UNDO)
     assert (table(), ticks(page)) == (labels, grid)
 

@@ -35,7 +35,7 @@ from stopgrad.jobs.labelling.offers import members, next_images
 from stopgrad.jobs.model_files import SavedModel
 from stopgrad.label_page.api import LabelPage
 from stopgrad.label_page.background import Background
-from stopgrad.label_page.browsing import Examples
+from stopgrad.label_page.browsing import SearchedBy
 from stopgrad.label_page.process import Job
 from stopgrad.stored.run import Run
 from stopgrad.training.finetuning.comparison import Comparison
@@ -201,7 +201,7 @@ def test_an_upload_finds_its_copy_whichever_vector_that_has(idle, waves):
     for row in (exact.argmax(), exact.argmin()):
         name = idle.work.record.ids[row]
         vectors = idle.browsing._uploaded(io.BytesIO((waves / name).read_bytes()))
-        best = idle.browsing.similar(Examples(uploads=[vectors]))["images"][0]
+        best = idle.browsing.similar(SearchedBy(uploads=[vectors]))["images"][0]
         assert (best["id"], best["similarity"]) == (name, 1)
 
 

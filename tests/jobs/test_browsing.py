@@ -79,10 +79,10 @@ def test_matches_go_on_to_the_last_image_and_show_their_labels(page):
 def test_more_of_the_only_class_leaves_out_the_refused_until_that_is_undone(page):
     give(page, ["000.png"])
     first = ids_of(page.get("more", params={"name": KINDS[0]}))
-    assert [kind(name) for name in first] == [KINDS[0]] * 24
+    assert [kind(name) for name in first] == [KINDS[0]] * 12
     state = page.post("labels", json=[{"id": name, "refuses": KINDS[0]} for name in first]).json()["state"]
     reply = page.get("more", params={"name": KINDS[0]})
-    assert reply.json()["refused"] == 24
+    assert reply.json()["refused"] == 12
     assert not {*first, "000.png"} & set(ids_of(reply))
     page.post("undo", params={"number": state["undo"]["number"]})
     assert ids_of(page.get("more", params={"name": KINDS[0]})) == first

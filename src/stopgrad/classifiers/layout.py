@@ -22,7 +22,7 @@ NEAR = 0.03
 """Distance on the map, whose side is 1, at which an anchor has little say about its neighbour's images."""
 
 
-class Layout(NamedTuple):
+class FolderMap(NamedTuple):
     """``points`` (N, 2) in a unit square, their ``clusters`` (N,), and how ``typical`` (N,) each is there."""
 
     points: NDArray[np.float32]
@@ -30,7 +30,7 @@ class Layout(NamedTuple):
     typical: NDArray[np.float32]
 
 
-def lay_out(space: Space) -> Layout:
+def lay_out(space: Space) -> FolderMap:
     """Return the map of a space. The same vectors give the same map. Clusters are numbered by size."""
     anchors = torch.from_numpy(embedding_map(space.units[space.anchors].numpy(), len(space.anchors)).points)
     low, high = anchors.aminmax(dim=0)
@@ -40,7 +40,7 @@ def lay_out(space: Space) -> Layout:
     clusters = torch.from_numpy(_clusters(anchors.numpy(), points.numpy()))
     sums = torch.zeros(int(clusters.max()) + 1, space.units.shape[1]).index_add_(0, clusters, space.units)
     typical = (space.units @ normalize(sums).T).gather(1, clusters[:, None])[:, 0]
-    return Layout(points.numpy(), clusters.numpy(), typical.numpy())
+    return FolderMap(points.numpy(), clusters.numpy(), typical.numpy())
 
 
 def _among(anchors: Tensor, attached: Tensor, weights: Tensor) -> Tensor:

@@ -10,6 +10,8 @@ from torch import Tensor
 
 from stopgrad.classifiers.labels import AUDITED, Ints, Labels
 
+STEP = 12
+"""Number of images to offer at a time. Larger grids learn later, and find less."""
 RANDOM_IMAGES, MOST = 2000, 500
 """Number of random images, and the most members and other images that are learned from."""
 ANSWERED = 4.0

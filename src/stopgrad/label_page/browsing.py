@@ -20,6 +20,7 @@ from torch import Tensor
 
 from stopgrad.classifiers.labels import AUDITED, DIRECTED
 from stopgrad.classifiers.layout import lay_out
+from stopgrad.classifiers.retrieval import STEP
 from stopgrad.classifiers.sample import RandomSample
 from stopgrad.data.decoding.decode import read_image
 from stopgrad.errors import UsageError
@@ -40,7 +41,7 @@ SCAN = 1.0
 """Seconds for which a request measures the quality of images."""
 
 
-class Examples(BaseModel):
+class SearchedBy(BaseModel):
     """What to search by: images of the folder, and ``uploads`` as `Browsing.example` has returned them."""
 
     ids: list[str] = Field([], max_length=100)
@@ -59,7 +60,7 @@ class Browsing:
         self.posting = (self.selection, self.example, self.similar)
 
     def map(self) -> JSONResponse:
-        """Return lists with an entry for each image that has a vector, as in `Layout`.
+        """Return lists with an entry for each image that has a vector, as in `FolderMap`.
 
         ``rows`` point into the lists of `guesses`, as long as that names the same ``order`` of the images.
         """
@@ -112,7 +113,7 @@ class Browsing:
     def more(self, name: str) -> dict[str, Any]:
         """Return ``images`` that may be of a class, and how many were ``refused`` so far."""
         work, refused = self._work(), self._editor.refused(name)
-        rows = matches.more_members(work, name, refused, _audited(work), GRID)
+        rows = matches.more_members(work, name, refused, _audited(work), STEP)
         return {"images": described(work, {row: {} for row in rows}), "refused": len(refused)}
 
     def poor(
@@ -137,7 +138,7 @@ class Browsing:
                 raise HTTPException(413, f"The picture is larger than {LARGEST >> 20} MB.")
         return await run_in_threadpool(self._uploaded, file)
 
-    def similar(self, examples: Examples) -> dict[str, Any]:
+    def similar(self, examples: SearchedBy) -> dict[str, Any]:
         """Return a page of the ``images`` that are most similar to examples, out of a ``total``."""
         work = self._work()
         pool, queries = work.pool, list[Tensor]()

@@ -1,4 +1,4 @@
-// A grid of any images, of which the ticked ones get a class at once. The map, the searches and the faults share it.
+// A grid of any images, of which the ticked ones get a class at once. The map, the searches and the poor images share it.
 import { make } from "../page.js";
 import { Answers } from "./answers.js";
 import { button, labelLink, loaded, number, redraw, tickable, tickedIn, tile } from "./elements.js";
@@ -48,12 +48,6 @@ export class Batch extends View {
   get ticked() {
     const ids = tickedIn(this.tiles);
     return this.open.filter(({ id }) => ids.has(id));
-  }
-
-  /** What to do with the grid, or why an answer is not taken yet. */
-  get advice() {
-    if (!this.open.length) return "";
-    return this.sight.hidden ? "Scroll through all images before you give a class." : "The ticked images get the class that you choose or type.";
   }
 
   caption() {
@@ -137,7 +131,7 @@ export class Batch extends View {
     this.previous.disabled = !start;
     this.next.disabled = !(start + PAGE < total);
     const range = start < total ? `${number(start + 1)} to ${number(Math.min(start + PAGE, total))} of ${number(total)}. ` : "";
-    write(this.place, `${range}${ticked.length} ticked.`);
+    write(this.place, `${range}${ticked.length} ticked.${this.sight.hidden ? " Scroll to see all." : ""}`);
     this.tiles.inert = store.isChanging;
   }
 }

@@ -146,7 +146,7 @@ class FolderMap extends View {
 
   draw() {
     const { ready, images } = store.state, count = map?.ids.length;
-    const about = "Similar images lie together. Draw a line around some, or click a cluster, to label them. The wheel zooms; Shift and drag moves.";
+    const about = "Draw around images, or click a cluster, to label them. The wheel zooms, and Shift+drag moves.";
     write(this.about, map ? `${count < images ? `${number(count)} of ${number(images)} images. ` : ""}${about}` : "Laying out the images …");
     write(this.again, `Draw again with ${counted(ready, "image")}`);
     this.again.hidden = !(ready > count) || this.isLoading;
@@ -172,7 +172,7 @@ class Selection extends Batch {
 
   draw() {
     super.draw();
-    write(this.about, this.open.length ? `Untick those that do not belong. ${this.advice}` : this.isLoading ? "" : "All of these have a label.");
+    write(this.about, this.open.length || this.isLoading ? "Untick those that do not belong, and give the others a class." : "Nothing is left to label here.");
   }
 }
 

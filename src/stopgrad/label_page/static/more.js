@@ -16,6 +16,7 @@ export class More extends Batch {
     this.words = make("span");
     this.confirm = button(this.words, "Enter", () => this.save(), { className: "main" });
     this.choices.append(make("label", {}, "Class ", this.name), this.all, this.confirm);
+    this.tiles.classList.add("dozen");
     this.naming.remove();
     this.tools.remove();
   }

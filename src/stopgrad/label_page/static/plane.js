@@ -2,7 +2,7 @@
 import { make } from "../page.js";
 import { picture } from "./elements.js";
 
-const PICTURE = 42, CELL = 62; // px of a picture, and of the square that holds at most one
+const PICTURE = 38, CELL = 76; // px of a picture, and of the square that holds at most one
 const CLICK = 5, REACH = 20; // px that a click may move, and may lie from an image
 const DEEPEST = 14; // each level zooms in by the square root of 2
 const KEPT = 2000; // pictures
@@ -113,7 +113,7 @@ export class Plane {
     if (!this.map) return;
     [this.width, this.height] = [this.element.clientWidth, this.element.clientHeight];
     // the axes have no unit, so the map may fill the canvas
-    this.scale = [this.width, this.height].map((px, axis) => (Math.max(1, px - CELL) / this.map.extent[axis]) * 2 ** (this.map.view.level / 2));
+    this.scale = [this.width, this.height].map((px, axis) => (Math.max(1, px - 1.3 * PICTURE) / this.map.extent[axis]) * 2 ** (this.map.view.level / 2));
     this.isStale = true;
     this.#later();
   }
@@ -137,7 +137,7 @@ export class Plane {
     this.isStale = false;
     const context = this.#cleared(this.element), { clusters } = this.map, ink = getComputedStyle(this.element).color;
     const lit = this.#drag ? undefined : clusters[this.#hovered];
-    context.globalAlpha = lit === undefined ? 1 : 0.3;
+    context.globalAlpha = lit === undefined ? 1 : 0.4;
     context.drawImage(this.#base, 0, 0, this.width, this.height);
     context.globalAlpha = 1;
     if (lit !== undefined) clusters.forEach((own, one) => own === lit && this.#dot(context, one));
@@ -145,9 +145,9 @@ export class Plane {
       const image = this.#picture(one), [x, y] = [this.left(one) - PICTURE / 2, this.top(one) - PICTURE / 2];
       if (!image.naturalWidth) continue;
       const [width, height] = [image.naturalWidth, image.naturalHeight].map((px, _, both) => (px * PICTURE) / Math.max(...both));
-      context.globalAlpha = lit === undefined || clusters[one] === lit ? 1 : 0.45;
+      context.globalAlpha = lit === undefined || clusters[one] === lit ? 1 : 0.6;
       context.fillStyle = this.colours.list[this.colours.index[one]];
-      context.fillRect(x - 2, y - 2, PICTURE + 4, PICTURE + 4);
+      context.fillRect(x - 3, y - 3, PICTURE + 6, PICTURE + 6);
       context.drawImage(image, x + (PICTURE - width) / 2, y + (PICTURE - height) / 2, width, height);
     }
     if (!this.#drag || this.#drag.pans) return;
@@ -177,7 +177,7 @@ export class Plane {
     }
     this.#shown = [];
     for (const { one } of this.hasPictures ? [...cells.values()].sort((a, b) => a.off - b.off) : []) {
-      const isFree = (other) => Math.max(Math.abs(this.left(one) - this.left(other)), Math.abs(this.top(one) - this.top(other))) > PICTURE + 5;
+      const isFree = (other) => Math.max(Math.abs(this.left(one) - this.left(other)), Math.abs(this.top(one) - this.top(other))) > 1.4 * PICTURE;
       if (this.#shown.every(isFree)) this.#shown.push(one);
     }
     clearTimeout(this.resting); // no pictures are loaded for the levels that a zoom passes

@@ -5,7 +5,7 @@ import { button, number } from "./elements.js";
 import { store } from "./store.js";
 
 const KINDS = {
-  contrast: ["blank", "The blankest images", "The number is the contrast, in grey values."],
+  contrast: ["blank", "The blankest images", "The number is the contrast."],
   sharpness: ["blurred", "The most blurred images", "The number is the sharpness."],
 };
 
@@ -54,7 +54,7 @@ export class Poor extends Batch {
     const [, heading, unit] = KINDS[this.by], { total, left } = this.scan;
     const measured = `${number(total)} of ${number(total + left)} images are measured.`;
     const words = this.isLoading && !this.shown.images.length
-      ? [left ? measured : "Measuring …"] : [left && measured, "The worst come first, so go on until they look fine.", unit, this.advice];
+      ? [left ? measured : "Measuring …"] : [left && measured, "Tick them and give them a class, until they look fine.", unit];
     write(this.heading, heading);
     write(this.about, words.filter(Boolean).join(" "));
     this.enough.hidden = !left || !this.isLoading || Boolean(this.isEnough);

@@ -69,7 +69,7 @@ export class Search extends Batch {
       this.searchBy(ids.filter((_, own) => own !== at), uploads.filter((_, own) => ids.length + own !== at));
     }, { title: "Remove this example", ariaLabel: `Remove the example ${names[at]}` })));
     let about = "Choose one file or several, or enlarge any image and follow “Similar images”.";
-    if (this.shown.images.length) about = `${store.state.complete ? "" : "Among the images that are ready. "}${this.advice}`;
+    if (this.shown.images.length) about = `${store.state.complete ? "" : "Among the images that are ready. "}Tick some, and give them a class.`;
     else if (names.length && this.isLoading) about = "Searching …";
     write(this.heading, names.length ? `Similar to ${names.length > 1 ? `${names.length} examples` : names[0]}` : "Search by picture");
     write(this.about, about);
