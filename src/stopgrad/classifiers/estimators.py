@@ -294,7 +294,8 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
             counted = counted_classes(self.classes_.tolist(), without)
             chances = self.predict_proba(X, shift=measure_shift(self._model, vectors))
             labels = replace(Labels.of({}, len(vectors)), classes=tuple(map(str, self.classes_)))
-            return shares_without_labels(chances, numbers, counted).named(labels, numbers, names)
+            found = shares_without_labels(self._model, chances, self.unfamiliar(X), numbers, counted)
+            return found.named(labels, numbers, names)
         vectors = torch.tensor(check_array(_detached(X), dtype=np.float32, order="C"))
         known, given = self._labelled(_in_order(X, y=y)[0], len(vectors))
         classes, labels = _labels(X, known, given, _asked(_drawn(X, random), _lots(len(vectors))), None)
@@ -507,7 +508,8 @@ def _sample_numbers(X: Any, samples: ArrayLike) -> tuple[list[str], Ints]:
 
 def _shares(space: Space, labels: Labels, samples: Ints, counted: Mask) -> SampleShares:
     fit = fit_classes(space, labels)
-    return sample_shares(labels, fit.model.scores(space.vectors).numpy(), fit.held, samples, counted)
+    outputs, scores = fit.model.predict_with_scores(space.vectors)
+    return sample_shares(labels, fit.held, scores.numpy(), outputs["unfamiliar"].numpy(), samples, counted)
 
 
 def _asked(random: ArrayLike | None, lots: Floats) -> NDArray[np.str_]:

@@ -17,9 +17,12 @@ import torch
 from numpy.typing import NDArray
 from scipy.special import expit, log_softmax, softmax
 
+from stopgrad.classifiers.calibration import probabilities
 from stopgrad.classifiers.held_out import HeldOut
 from stopgrad.classifiers.labels import CONFIRMED, RESERVED, Ints, Labels, Mask
+from stopgrad.classifiers.model import Model, lead
 from stopgrad.classifiers.ridge import group_folds
+from stopgrad.classifiers.trust import FEWEST, is_untested
 from stopgrad.errors import UsageError
 
 Floats = NDArray[np.float64]
@@ -30,13 +33,20 @@ SLOPES, INTERCEPTS = np.array([0, 0.3, 0.6, 1, 1.5]), np.sinh(np.linspace(-3, 3,
 """All pairs of them are the corrections (R,)."""
 LEVELS = np.array([0.4, 0.6, 0.9, 1.3, 2, 3])
 """How far (K,) a sample may differ: the scale of its intercepts."""
-USUAL, SPREAD, NEW = 0.9, 0.5, 2.0
+USUAL, SPREAD = 0.9, 0.5
+"""The likeliest level before any label, and the standard deviation of its logarithm."""
 ODD = 0.05
+"""The share of samples that have the highest level, whatever the labels of the others show."""
+STRANGE = (0.25, 0.5)
+"""Between these shares of unfamiliar images, the chance that a sample has the highest level rises to 1."""
 SHARPNESS = np.geomspace(0.5, 32, 25)
 """The factors of the scores that a calibration chooses among."""
-STEPS = 2
+STEPS = 4
+"""Of the adjustment to a sample's own shares. More would also follow the errors of the probabilities."""
 AT_ONCE = 2000
 """Most samples whose corrections are in memory together."""
+_BEFORE_LABELS = softmax(-0.5 * (np.log(LEVELS / USUAL) / SPREAD) ** 2)
+_HIGHEST = np.eye(len(LEVELS))[-1]
 
 
 class Share(TypedDict):
@@ -128,34 +138,35 @@ def counted_classes(classes: Sequence[Hashable], without: str | Sequence[Hashabl
 
 
 def sample_shares(
-    labels: Labels, scores: Floats, held: HeldOut, samples: Ints, counted: Mask
+    labels: Labels, held: HeldOut, scores: Floats, unfamiliar: Mask, samples: Ints, counted: Mask
 ) -> SampleShares:
-    """Return the shares in the ``samples`` (N,), numbered from 0 on, of the ``counted`` (T,) classes.
+    """Return the shares of the ``counted`` (T,) classes in the ``samples`` (N,), numbered from 0 on.
 
-    ``scores`` (N, T) are those of the classifier of these labels, and ``held`` its held-out ones.
+    ``held``, the ``scores`` (N, T) and the ``unfamiliar`` (N,) images are of the classifier of these labels.
     """
-    has_labels = np.bincount(samples, labels.known) > 0
-    within = Tested.alone(held, labels)
-    chances, levels = _calibrated(scores, within, labels, samples, USUAL)
-    if not has_labels.all():  # such a sample fares as the others do without their labels
-        apart = Tested.apart(held, labels, samples)
-        new = _calibrated(scores, apart or within, labels, samples, USUAL)
-        chances = np.where(has_labels[samples, None], chances, new[0])
-        levels = np.where(has_labels[:, None], levels, new[1] if apart else _around(NEW))
+    has_labels, within = np.bincount(samples, labels.known) > 0, Tested.alone(held, labels)
+    chances, of_all = _calibrated(scores, within, labels, samples)
+    levels = np.tile(of_all, (len(has_labels), 1))
+    if not has_labels.all() and (apart := Tested.apart(held, labels, samples)):
+        new, levels[~has_labels] = _calibrated(scores, apart, labels, samples)  # as the others without theirs
+        chances = np.where(has_labels[samples, None], chances, new)
+    elif not has_labels.all():  # no label tells how samples differ
+        levels[~has_labels] = _HIGHEST
     drawn = labels.blind & np.isin(np.arange(len(samples)), within.rows)
-    return _shares(
-        _Folder(labels, samples, drawn, np.broadcast_to(levels, (len(has_labels), len(LEVELS)))),
-        chances,
-        counted,
-    )
+    levels = _with_strange(levels, unfamiliar[~labels.known], samples[~labels.known])
+    return _Folder(labels, samples, drawn, levels).shares(chances, counted)
 
 
-def shares_without_labels(chances: Floats, samples: Ints, counted: Mask) -> SampleShares:
-    """Do `sample_shares` for a classifier of other images, from its probabilities (N, T)."""
-    labels, levels = Labels.of({}, len(samples)), np.tile(_around(NEW), (samples.max() + 1, 1))
-    return _shares(
-        _Folder(labels, samples, labels.known, levels), _with_own_shares(chances, samples), counted
-    )
+def shares_without_labels(
+    model: Model, chances: Floats, unfamiliar: Mask, samples: Ints, counted: Mask
+) -> SampleShares:
+    """Do `sample_shares` for a ``model`` of other images, from its probabilities (N, T)."""
+    scores = model.scores(model.vectors_of(model.anchors))
+    usual = probabilities(scores, model.confidence(lead(scores))).mean(0).numpy()
+    levels = np.tile(_HIGHEST if is_untested(model) else _BEFORE_LABELS, (samples.max() + 1, 1))
+    labels = Labels.of({}, len(samples))
+    folder = _Folder(labels, samples, labels.known, _with_strange(levels, unfamiliar, samples))
+    return folder.shares(_with_own_shares(chances, samples, usual), counted)
 
 
 def draw_directed(labels: Labels, lots: Floats, samples: Ints, shares: SampleShares, count: int) -> Ints:
@@ -168,31 +179,32 @@ def draw_directed(labels: Labels, lots: Floats, samples: Ints, shares: SampleSha
     own = samples[rows]
     before = np.arange(len(rows)) - np.searchsorted(own, own)
     widths = np.nan_to_num(shares.high - shares.low).max(1).clip(min=1e-9)[own]
-    # An interval narrows as that of so many random labels would, and is gone with the last image.
-    worth = (2 / widths) ** 2 / 4 + np.bincount(samples, labels.blind)[own] / 4
+    # An interval narrows as that of about so many random labels would, and is gone with the last image.
+    worth = 1 / widths**2 + np.bincount(samples, labels.blind)[own] / 4
     left = 1 - before / np.bincount(samples, ~labels.known)[own]
     return rows[np.argsort(-widths * np.sqrt(left * worth / (worth + before)), kind="stable")[:count]]
 
 
-def _calibrated(
-    scores: Floats, tested: Tested, labels: Labels, samples: Ints, usual: float
-) -> tuple[Floats, Floats]:
+def _calibrated(scores: Floats, tested: Tested, labels: Labels, samples: Ints) -> tuple[Floats, Floats]:
     """Return the probabilities (N, T) of the classes, and those of the levels (K,)."""
-    scores, truth = scores.astype(float), labels.index[tested.rows]
+    scores, truth = scores.astype(np.float32), labels.index[tested.rows]
     scores[tested.rows] = tested.scores
-    chances = _with_own_shares(softmax(_sharpness(tested.scores, truth) * scores, axis=1), samples)
-    own = np.unique(samples[tested.rows], return_inverse=True)[1]
-    evidence = np.log(_around(usual))
+    chances = softmax(_sharpness(tested.scores, truth) * scores, axis=1)
+    chances = _with_own_shares(chances, samples, chances.mean(0))
+    if len(truth) < FEWEST:
+        return chances, _HIGHEST
+    own, evidence = np.unique(samples[tested.rows], return_inverse=True)[1], np.log(_BEFORE_LABELS)
     for number, column in enumerate(chances[tested.rows].T):
-        likelihood = _likelihood(column, truth == number, own, own.max(initial=-1) + 1)
-        evidence = evidence + np.log(likelihood @ _priors().T).sum(0) / 2  # an error is in two classes
-    levels: Floats = (1 - ODD) * softmax(evidence)
-    levels[-1] += ODD
-    return chances, levels
+        found, others = (_binned(column, own, which) for which in (truth == number, truth != number))
+        evidence += np.log(_likelihood(found, others) @ _priors().T).sum(0) / 2  # an error is in two classes
+    return chances, (1 - ODD) * softmax(evidence) + ODD * _HIGHEST
 
 
-def _around(level: float) -> Floats:
-    return np.asarray(softmax(-0.5 * (np.log(LEVELS / level) / SPREAD) ** 2))
+def _with_strange(levels: Floats, unfamiliar: Mask, samples: Ints) -> Floats:
+    """Raise the levels (G, K) of samples with many unfamiliar images, such as those of another stain."""
+    strange, sizes = (np.bincount(samples, one, len(levels)) for one in (unfamiliar, None))
+    chance = np.interp(strange / sizes.clip(min=1), STRANGE, (0, 1))[:, None]
+    return np.asarray((1 - chance) * levels + chance * _HIGHEST)
 
 
 def _sharpness(scores: Floats, truth: Ints) -> float:
@@ -201,12 +213,13 @@ def _sharpness(scores: Floats, truth: Ints) -> float:
     return float(softmax(np.array(fits) - np.log(SHARPNESS / 4) ** 2) @ SHARPNESS)
 
 
-def _with_own_shares(chances: Floats, samples: Ints) -> Floats:
-    """Adjust probabilities (N, T) to the shares of each sample: a few steps of Saerens et al. (2002)."""
-    usual, adjusted = chances.mean(0) + 1e-9, chances
+def _with_own_shares(chances: Floats, samples: Ints, usual: Floats) -> Floats:
+    """Adjust probabilities (N, T) from the ``usual`` shares (T,) to each sample's (Saerens et al. 2002)."""
+    adjusted = chances
     for _ in range(STEPS):
         sums = np.stack([np.bincount(samples, column) for column in adjusted.T], axis=1)
-        adjusted = chances * (sums / usual + 10)[samples]
+        factors = sums / (usual + 1e-9) + 10  # as if each sample had ten more images of the usual kind
+        adjusted = chances * factors.astype(chances.dtype)[samples]
         adjusted /= adjusted.sum(1, keepdims=True)
     return adjusted
 
@@ -214,36 +227,47 @@ def _with_own_shares(chances: Floats, samples: Ints) -> Floats:
 @cache
 def _rates() -> Floats:
     """Return the rate (B, R) of a class in each bin after each correction."""
-    return np.asarray(
-        expit(LOG_ODDS[:, None, None] * SLOPES[:, None] + INTERCEPTS).reshape(len(LOG_ODDS), -1)
-    )
+    corrected = LOG_ODDS[:, None, None] * SLOPES[:, None] + INTERCEPTS
+    return np.asarray(expit(corrected).reshape(len(LOG_ODDS), -1))
 
 
 @cache
 def _priors() -> Floats:
     """Return the probabilities (K, R) of the corrections at each level."""
     levels = LEVELS[:, None, None]
-    intercepts = (1 + (INTERCEPTS / levels) ** 2 / 4) ** -2.5 * np.gradient(INTERCEPTS)  # Student's t
+    intercepts = (1 + (INTERCEPTS / levels) ** 2 / 3) ** -2 * np.gradient(INTERCEPTS)  # Student's t
     slopes = np.exp(-0.5 * ((SLOPES[:, None] - 1) / (0.15 + 0.15 * levels)) ** 2)
     priors = (slopes * intercepts).reshape(len(LEVELS), -1)
     return np.asarray(priors / priors.sum(1, keepdims=True))
 
 
-def _binned(chances: Floats, samples: Ints, count: int) -> Floats:
-    """Return how many images (G, B) of each sample have each probability."""
-    bins = np.searchsorted(expit((LOG_ODDS[1:] + LOG_ODDS[:-1]) / 2), chances)
-    return (
-        np.bincount(samples * len(LOG_ODDS) + bins, minlength=count * len(LOG_ODDS))
-        .reshape(count, len(LOG_ODDS))
-        .astype(float)
-    )
+def _binned(chances: Floats, samples: Ints, which: Mask) -> Floats:
+    """Return how many (G, B) of some images have each probability, in each sample."""
+    bins = np.searchsorted(expit((LOG_ODDS[1:] + LOG_ODDS[:-1]) / 2), chances[which])
+    counts = np.zeros((samples.max() + 1, len(LOG_ODDS)))
+    np.add.at(counts, (samples[which], bins), 1)
+    return counts
 
 
-def _likelihood(chances: Floats, members: Mask, samples: Ints, count: int) -> Floats:
-    """Return how well (G, R) each correction fits some labels; 1 for the best."""
-    found, others = (_binned(chances[which], samples[which], count) for which in (members, ~members))
+def _likelihood(found: Floats, others: Floats) -> Floats:
+    """Return how well (G, R) each correction fits binned labels (G, B) of a class and of others."""
     fits = found @ np.log(_rates()) + others @ np.log1p(-_rates())
     return np.asarray(np.exp(fits - fits.max(1, keepdims=True)))
+
+
+def _among(images: Floats, found: Floats, others: Floats, levels: Floats) -> Floats:
+    """Return the median and the 95 % interval (G, 3) of a class's number among binned ``images`` (G, B).
+
+    The uncertainty of the correction and binomial chance add up as independent errors do.
+    """
+    means, variances = images @ _rates(), images @ (_rates() * (1 - _rates()))
+    order, each = means.argsort(1), np.arange(len(means))[:, None]
+    below = (levels @ _priors() * _likelihood(found, others))[each, order].cumsum(1)
+    places = [(below < level * below[:, -1:]).sum(1) for level in (0.5, 0.025, 0.975)]
+    at = order[each, np.stack(places, axis=1)]
+    middle, ends = means[each, at[:, :1]], means[each, at[:, 1:]]
+    reach = np.sqrt((ends - middle) ** 2 + 1.96**2 * variances[each, at[:, 1:]])
+    return np.hstack([middle, np.round(middle + reach * [-1, 1]).clip(0, images.sum(1, keepdims=True))])
 
 
 class _Folder(NamedTuple):
@@ -254,50 +278,38 @@ class _Folder(NamedTuple):
     drawn: Mask
     levels: Floats
 
-    def images(self, wanted: Mask, chances: Floats) -> Floats:
-        """Return the expected, least and greatest number (G, 3) of images of the ``wanted`` (T,) classes."""
-        labels, samples, drawn, count = self.labels, self.samples, self.drawn, len(self.levels)
-        members, chances = labels.known & wanted[labels.index], chances[:, wanted].sum(1)
-        weights = self.levels @ _priors() * _likelihood(chances[drawn], members[drawn], samples[drawn], count)
-        weights /= weights.sum(1, keepdims=True)
+    def shares(self, chances: Floats, counted: Mask) -> SampleShares:
+        """Return the shares of the ``counted`` (T,) classes, from the probabilities (N, T)."""
+        index, sizes = self.labels.index, np.bincount(self.samples)[:, None]
+        are_counted, chance_counted = self.labels.known & counted[index], chances @ counted
+        value, low, high = np.full((3, len(sizes), len(counted)), np.nan)
+        for number in np.flatnonzero(counted):
+            own = self._images(index == number, chances[:, number])
+            others = sizes - own[:, [0, 2, 1]]
+            if not counted.all():
+                others = self._images(are_counted & (index != number), chance_counted - chances[:, number])
+            value[:, number] = own[:, 0]
+            low[:, number] = own[:, 1] / np.maximum(own[:, 1] + others[:, 2], 1e-9)
+            high[:, number] = 1 - others[:, 1] / np.maximum(own[:, 2] + others[:, 1], 1e-9)
+        total = np.nansum(value, axis=1, keepdims=True)
+        value /= np.where(total > 0, total, np.nan)
+        return SampleShares(value, np.minimum(low, value), np.maximum(high, value))
+
+    def _images(self, members: Mask, chances: Floats) -> Floats:
+        """Return the likely, least and greatest number (G, 3) of a class with these labelled ``members``."""
+        labels, samples, drawn = self.labels, self.samples, self.drawn
+        tests = [_binned(chances, samples, drawn & which) for which in (members, ~members)]
 
         def given(known: Mask) -> Floats:
-            rest = _among(_binned(chances[~known], samples[~known], count), weights)
+            arrays = _binned(chances, samples, ~known), *tests, self.levels
+            parts = (slice(at, at + AT_ONCE) for at in range(0, len(self.levels), AT_ONCE))
+            rest = np.vstack([_among(*(array[part] for array in arrays)) for part in parts])
             return np.asarray(np.bincount(samples, members & known)[:, None] + rest)
 
-        images = given(labels.known)
-        if (confirmed := labels.labelled_as(CONFIRMED)).any():  # the errors beside them were passed over
-            least, unknown = (np.bincount(samples, one)[:, None] for one in (members, ~labels.known))
-            both = np.stack([images, given(labels.known & ~confirmed).clip(least, least + unknown)])
-            images = np.stack([both[..., 0].mean(0), both[..., 1].min(0), both[..., 2].max(0)], axis=1)
-        return images
-
-
-def _among(images: Floats, weights: Floats) -> Floats:
-    """Return the mean and the 95 % interval (G, 3) of a class's number among binned ``images`` (G, B)."""
-    means, variances = images @ _rates(), images @ (_rates() * (1 - _rates()))
-    order, each = means.argsort(1), np.arange(len(means))[:, None]
-    below = weights[each, order].cumsum(1)
-    at = order[each, np.stack([(below < level).sum(1) for level in (0.5, 0.025, 0.975)], axis=1)]
-    middle, ends = means[each, at[:, :1]], means[each, at[:, 1:]]
-    reach = np.sqrt((ends - middle) ** 2 + 1.96**2 * variances[each, at[:, 1:]])
-    ends = np.round(middle + reach * [-1, 1]).clip(0, images.sum(1, keepdims=True))
-    return np.column_stack([(weights * means).sum(1), ends])
-
-
-def _shares(folder: _Folder, chances: Floats, counted: Mask) -> SampleShares:
-    classes, sizes = np.arange(len(counted)), np.bincount(folder.samples)[:, None]
-    value, low, high = np.full((3, len(sizes), len(classes)), np.nan)
-    for number in classes[counted]:
-        own = folder.images(classes == number, chances)
-        others = (
-            sizes - own[:, [0, 2, 1]]
-            if counted.all()
-            else folder.images(counted & (classes != number), chances)
-        )
-        value[:, number] = own[:, 0]
-        low[:, number] = own[:, 1] / np.maximum(own[:, 1] + others[:, 2], 1e-9)
-        high[:, number] = 1 - others[:, 1] / np.maximum(own[:, 2] + others[:, 1], 1e-9)
-    total = np.nansum(value, axis=1, keepdims=True)
-    value /= np.where(total > 0, total, np.nan)
-    return SampleShares(value, np.minimum(low, value), np.maximum(high, value))
+        images, confirmed = given(labels.known), labels.labelled_as(CONFIRMED)
+        if not confirmed.any():
+            return images
+        # If the errors beside them were passed over, the rest has more errors than its probabilities say.
+        least, unknown = (np.bincount(samples, one)[:, None] for one in (members, ~labels.known))
+        both = np.stack([images, given(labels.known & ~confirmed).clip(least, least + unknown)])
+        return np.stack([both[..., 0].mean(0), both[..., 1].min(0), both[..., 2].max(0)], axis=1)

@@ -21,12 +21,12 @@ from stopgrad.classifiers.sample_shares import (
 from stopgrad.classifiers.trust import are_classes, in_new_samples
 from stopgrad.errors import UsageError
 from stopgrad.jobs.counts import ALL, Shares, samples_of
-from stopgrad.jobs.fitting import Predictions
+from stopgrad.jobs.fitting import UNFAMILIAR, Predictions
 from stopgrad.jobs.images import EmbeddedImages
 from stopgrad.labels.record.known import KnownLabels
 
-UNASKED = 20_000
-"""Most shares of one kind of sample that are estimated although no table of counts is written."""
+UNASKED, CELLS = 20_000, 10_000_000
+"""Most shares of one kind of sample, and most images times classes, unless the user asks for the shares."""
 
 
 def add_shares(
@@ -45,12 +45,12 @@ def add_shares(
     ways = samples_of(embedded, known and known.group_names, predictions.columns.get("batch"))
     for way, parts in {ALL: [""] * len(embedded.ids), **ways}.items():
         names, samples = np.unique(parts, return_inverse=True)
-        if however_many or len(names) * len(classes) <= UNASKED:
+        if however_many or without or len(classes) <= min(UNASKED / len(names), CELLS / len(samples)):
             found = estimated(predictions, labels, samples, without)
             shares[way] = found.named(labels, samples, names.tolist())
         if known is not None and way != ALL and not predictions.figures["new_samples"]:
             predictions.figures["new_samples"] = _in_new_samples(predictions, known, samples, way)
-    for one in [] if without else predictions.figures["classes"]:
+    for one in [] if without or ALL not in shares else predictions.figures["classes"]:
         if share := one["share"]:  # from the folder's random sample, as in the table of classes
             shares[ALL][""]["classes"][one["name"]] = Share(
                 share=share["value"], low=share["low"], high=share["high"]
@@ -79,7 +79,8 @@ def estimated(
     """Return the shares in the ``samples`` (N,)."""
     counted, scores = counted_classes(labels.classes, without), predictions.scores
     assert scores is not None
+    unfamiliar = np.array([flag == UNFAMILIAR for flag in predictions.columns["flag"]])
     if predictions.held is not None:
-        return sample_shares(labels, scores.numpy(), predictions.held, samples, counted)
+        return sample_shares(labels, predictions.held, scores.numpy(), unfamiliar, samples, counted)
     chances = probabilities(scores, torch.tensor(predictions.columns["confidence"]))
-    return shares_without_labels(chances.double().numpy(), samples, counted)
+    return shares_without_labels(predictions.model, chances.numpy(), unfamiliar, samples, counted)
