@@ -5,7 +5,7 @@ from base64 import b64encode
 from collections.abc import Sequence
 from html import escape
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Any, TypeAlias
+from typing import IO, TYPE_CHECKING, Any, TypeAlias, cast
 
 import torch
 from numpy.typing import NDArray
@@ -100,7 +100,7 @@ def search(
         >>> found = sg.search("runs/first", ["photos/cats/0.jpg", "photos/cats/1.jpg"])  # doctest: +SKIP
     """
     is_list = isinstance(image, list | tuple)
-    examples = list(image) if isinstance(image, list | tuple) else [image]
+    examples = cast("Sequence[Picture]", image if is_list else [image])
     names = [str(one) if isinstance(one, str | Path) else "" for one in examples]
     for name in filter(None, names):
         local_input(name)

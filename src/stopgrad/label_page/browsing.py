@@ -85,7 +85,8 @@ class Browsing:
         classes, inside, sure = overview.guesses
         index, confidence = np.full((2, len(work.record.ids)), -1.0)
         index[overview.pool.rows], confidence[overview.pool.rows] = inside, sure.nan_to_num(-1)
-        index[audited := list(_audited(work))] = confidence[audited] = -1
+        audited = list(_audited(work))
+        index[audited] = confidence[audited] = -1
         columns = {"index": index.astype(int).tolist(), "confidence": _short(confidence)}
         return JSONResponse({"order": _order(work), "run": _run(work), "classes": classes, **columns})
 

@@ -21,13 +21,13 @@ AT_ONCE = 8192
 
 
 class Guesses(NamedTuple):
-    """Each image's label or else its likeliest class, as ``index`` (P,) into ``classes``, or -1.
+    """Each image's label or else its likeliest class, as ``numbers`` (P,) into ``classes``, or -1.
 
     The ``confidence`` (P,) is NaN for images that have a label, or no class.
     """
 
     classes: tuple[str, ...]
-    index: Tensor
+    numbers: Tensor
     confidence: Tensor
 
 
