@@ -21,6 +21,12 @@ def test_blur_lowers_the_sharpness_and_paleness_only_the_contrast(side):
     assert blurred.sharpness < own.sharpness / 2
 
 
+def test_heavy_blur_does_not_look_sharp_for_the_noise_of_the_camera():
+    image, noise = blocks(128), np.random.default_rng(0).normal(0, 3, (3, 128, 128))
+    blurred = (gaussian_filter(image, (0, 12, 12)) + noise).clip(0, 255).astype(np.uint8)
+    assert quality_of(blurred).sharpness < quality_of(image).sharpness / 2
+
+
 def test_a_plain_colour_is_blank_and_one_band_with_content_is_not():
     colour = np.zeros((3, 32, 32), np.uint8) + np.array([250, 10, 90], np.uint8)[:, None, None]
     assert quality_of(colour) == pytest.approx((0, 1), abs=0.01)
