@@ -35,7 +35,7 @@ CPU = torch.device("cpu")
 def adapted(folder: Path, work: Path, precision: str) -> Path:
     run = work / f"{folder.name}-{precision}"
     if not (run / "summary.json").exists():
-        sg.adapt(folder, run, labels="none", precision=precision, brief=True, resume=True, quiet=True)
+        sg.adapt(folder, run, choose_by="rule", precision=precision, brief=True, resume=True, quiet=True)
     return run
 
 
