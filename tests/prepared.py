@@ -60,4 +60,4 @@ def load_run(path, *arguments, **named):
     facts = DataFacts(3, (0.0,) * 3, (1 / 255,) * 3, None, 0)
     encoder = Encoder(nn.Flatten(), EncoderSettings(resize=settings.resize), 3, SIDE, WIDTH).eval()
     embedder = build_embedder(settings, facts, make_fabric("cpu", "fp32"), encoder)
-    return loading.LoadedRun(folder, settings, facts, encoder, None, embedder, 0, found)
+    return loading.LoadedRun(folder, settings, facts, lambda: encoder, None, embedder, 0, found)

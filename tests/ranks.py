@@ -154,6 +154,8 @@ def main():
     gc.disable()
     for name in ("stopgrad.jobs", "scipy.optimize", "sklearn.datasets", "torch.utils.tensorboard"):
         import_module(name)  # what the programs need
+    for job in sys.modules["stopgrad.jobs"].__all__:
+        getattr(sys.modules["stopgrad.jobs"], job)
     sources = import_module("stopgrad.data.sources")
     digits = sources.load_digits()
     sources.DATASETS["digits"] = lambda settings: digits

@@ -228,7 +228,7 @@ def test_a_flag_has_one_meaning_in_all_commands():
 def test_embed_passes_fast_decoding_on(stopgrad, monkeypatch, flags, fast):
     given = {}
     monkeypatch.setattr("stopgrad.jobs.embed", lambda *_, **named: given.update(named))
-    ended = stopgrad("embed", "run", "--out", "vectors.npz", *flags)
+    ended = stopgrad("embed", ".", "--out", "vectors.npz", *flags)
     assert (ended.status, given["fast"]) == (0, fast)
 
 

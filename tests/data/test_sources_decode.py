@@ -11,6 +11,7 @@ import torch
 from PIL import Image
 from torch.nn.functional import avg_pool2d, interpolate
 
+from stopgrad._utils.paths import printable
 from stopgrad._utils.resize import resize_square
 from stopgrad.data import parts
 from stopgrad.data.batches import Batches, evaluation_batches
@@ -18,7 +19,6 @@ from stopgrad.data.decoding import decode
 from stopgrad.data.decoding.decode import (
     UnreadableImage,
     check_image,
-    printable,
     read_image,
     shrink_to,
 )

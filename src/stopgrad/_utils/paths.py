@@ -1,11 +1,13 @@
 """Check the paths and URLs that users give, before any work."""
 
 import errno
+import os
 import re
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
-from pathlib import PureWindowsPath
+from difflib import get_close_matches
+from pathlib import Path, PureWindowsPath
 
 from stopgrad.errors import UsageError, without_credentials
 
@@ -62,3 +64,21 @@ def local_input(path: object) -> None:
     """Raise `UsageError` if a file that must be on this machine is named by a URL."""
     if is_url(path):
         raise UsageError(f"{path}: cannot read this from a URL; copy it to this machine")
+
+
+def printable(path: str) -> str:
+    """Return ``path`` with escapes for bytes that are not UTF-8, so that any log or table can hold it."""
+    return path if path.isascii() else os.fsencode(path).decode("utf-8", "backslashreplace")
+
+
+def no_folder(path: Path) -> UsageError:
+    """Return the error for a path that is not a folder. It suggests existing folders."""
+    shown = printable(str(path)).replace("\n", " ")
+    if os.path.exists(path):
+        return UsageError(f"data: {shown} is a file; choose the folder that contains the images")
+    there = next(parent for parent in path.parents if os.path.isdir(parent))
+    folders = sorted(entry.name for entry in there.iterdir() if entry.is_dir() and entry.name[0] != ".")
+    if near := get_close_matches(path.parts[len(there.parts)], folders, 1):
+        return UsageError(f"data: no folder {shown}; did you mean {there / near[0]}?")
+    listed = ", ".join(folders[:8]) + (", ..." if len(folders) > 8 else "")
+    return UsageError(f"data: no folder {shown}; the folders in {there.absolute()}: {listed or 'none'}")

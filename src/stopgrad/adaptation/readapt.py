@@ -6,7 +6,6 @@ from typing import Any
 
 from stopgrad._utils.progress import display
 from stopgrad._utils.resize import NO_BORDER
-from stopgrad.adaptation import pipeline
 from stopgrad.adaptation.guesses import BORDERS, SYMMETRIES, LabelledPart, contradicted, in_words
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.data.invariances import named_in, symmetries_in
@@ -53,6 +52,8 @@ def adapt_without(
     seconds: float | None = None,
 ) -> None:  # fmt: skip
     """Repeat an adapted run on ``data`` without some guesses, in this process. It learns no label."""
+    from stopgrad.adaptation import pipeline  # `classify` uses this file, and must start without Fabric
+
     settings, device = loaded.settings, loaded.embedder.device.type
     assert isinstance(settings, AdaptSettings)
     kept = guesses_of(loaded).difference(dropped)

@@ -6,7 +6,6 @@ from typing import Any
 import numpy as np
 import torch
 from numpy.typing import NDArray
-from sklearn.metrics import r2_score
 from torch import Tensor
 
 from stopgrad.classifiers._copies import merged, one_of_each
@@ -70,6 +69,8 @@ def fit_assessed(
         return Model.of(space, solution, (), (scale, mean, math.inf)), assess_values(None, fair_images)
     predicted = _held_out(space, rows, targets, ridge, groups)[image]
     errors, weights = (predicted - truth)[fair, 0].abs(), group_weights(groups, scored[fair])
+    from sklearn.metrics import r2_score  # its import is slow, and classes do without it
+
     r2 = float(r2_score(truth[fair].numpy(), predicted[fair].numpy(), sample_weight=weights.numpy()))
     error = {"mean_absolute": scale * weighted_mean(errors, weights), "r2": r2}
     half = scale * _covering(errors, weights)

@@ -13,7 +13,6 @@ from typing import NamedTuple
 import numpy as np
 import torch
 from scipy.optimize import nnls
-from sklearn.cluster import kmeans_plusplus
 from torch import Tensor
 from torch.nn.functional import normalize, one_hot
 
@@ -105,6 +104,8 @@ def lowered(confidence: Tensor, shift: Shift, classes: int, unfamiliar: Tensor) 
 
 def _kinds(known: Tensor, count: int) -> Tensor:
     """Return the weights (at most ``count``, A) that average each cluster of unit vectors (A, D)."""
+    from sklearn.cluster import kmeans_plusplus  # its import is slow, and only other folders need it
+
     seeds = kmeans_plusplus(known.numpy(), min(count, len(known)), random_state=0)[1]
     clusters = (known @ known[seeds].T).argmax(1).unique(return_inverse=True)[1]
     return normalize(one_hot(clusters).T.float(), p=1)

@@ -7,6 +7,7 @@ import typer
 
 from stopgrad.cli.options import Batch, Data, DataDir, Ignore, Labels, Tile, with_assignments
 from stopgrad.cli.output import Json, Quiet, at_work, show
+from stopgrad.cli.paths import check_paths
 from stopgrad.cli.summary import summary_lines
 from stopgrad.config import flags
 
@@ -71,6 +72,7 @@ def adapt(
         {"data": data, "data_dir": data_dir, "labels": labels, "tile": tile, "seed": seed, "device": device}
     )
     changes |= {name: value for name, value in (("fit", fit), ("fast", fast)) if value}
+    check_paths(data=None if data_dir or resume else data)
     with at_work(quiet) as jobs:
         from stopgrad.config.adapt import AdaptSettings
 

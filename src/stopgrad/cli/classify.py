@@ -8,6 +8,7 @@ import typer
 from stopgrad.cli.classified import lines_of
 from stopgrad.cli.options import Batch, DataSets, Device, Folder, Run, Tile, Without, with_sets
 from stopgrad.cli.output import Json, Quiet, at_work, remarks, show
+from stopgrad.cli.paths import check_paths
 from stopgrad.errors import UsageError
 
 app = typer.Typer()
@@ -70,7 +71,8 @@ def classify(
     """
     if not (out or report or folders or counts or onnx):
         raise UsageError("classify: say what to write, such as --out classes.csv or --report result.html")
-    with at_work(quiet):
+    check_paths(run, data)
+    with at_work(quiet, only="classifying.classify"):
         from stopgrad.jobs.classifying.classify import classify as job
 
         images = with_sets(data, sets, tile)

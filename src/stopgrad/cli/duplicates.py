@@ -7,6 +7,7 @@ import typer
 
 from stopgrad.cli.options import DataSets, Device, Folder, Run, Tile, with_sets
 from stopgrad.cli.output import Json, Quiet, at_work, remarks, show
+from stopgrad.cli.paths import check_paths
 
 app = typer.Typer()
 
@@ -28,7 +29,8 @@ def duplicates(
     quiet: Quiet = False,
 ) -> None:
     """List the images that are copies of each other. No image is changed."""
-    with at_work(quiet):
+    check_paths(run, data)
+    with at_work(quiet, only="duplicates.duplicates"):
         from stopgrad.jobs.duplicates.duplicates import duplicates as job
 
         result = job(run, with_sets(data, sets, tile), out=out, device=device)

@@ -7,6 +7,7 @@ import typer
 
 from stopgrad.cli.options import Data, DataDir, DataSets, Device, Labels, Run, Tile, with_sets
 from stopgrad.cli.output import Json, Quiet, at_work, remarks, show
+from stopgrad.cli.paths import check_paths
 
 app = typer.Typer()
 
@@ -53,7 +54,8 @@ def embed(
     quiet: Quiet = False,
 ) -> None:
     """Write the vectors of images to a file. Run it again to continue or to update the file."""
-    with at_work(quiet) as jobs:
+    check_paths(run, None if data_dir else data)
+    with at_work(quiet, only="embedding") as jobs:
         result = jobs.embed(
             run,
             out,

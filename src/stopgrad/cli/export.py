@@ -7,6 +7,7 @@ import typer
 
 from stopgrad.cli.options import Run
 from stopgrad.cli.output import Json, Quiet, at_work, show
+from stopgrad.cli.paths import check_paths
 
 app = typer.Typer()
 
@@ -28,6 +29,7 @@ def export(
     quiet: Quiet = False,
 ) -> None:
     """Save a run's encoder for use in other programs. The saved file is checked."""
+    check_paths(run)
     with at_work(quiet) as jobs:
         result = jobs.export(run, format, out, data)
     lines = [f"{result['model']}  (checked: its vectors differ by at most {result['max_difference']:.1e})"]

@@ -7,6 +7,7 @@ import typer
 
 from stopgrad.cli.options import Device, Ignore, Labels, Stages, with_assignments
 from stopgrad.cli.output import Json, Quiet, at_work, show
+from stopgrad.cli.paths import check_paths
 from stopgrad.cli.summary import summary_lines
 
 app = typer.Typer()
@@ -56,6 +57,7 @@ def finetune(
 ) -> None:
     """Train a small, fast network on all images, from few labels."""
     named = {"epochs": epochs, "seed": seed, "device": device, "stages": stages, "ignore": ignore}
+    check_paths(data=None if resume else data)
     with at_work(quiet) as jobs:
         from stopgrad.config.parse import merge
         from stopgrad.config.schema import RunSettings

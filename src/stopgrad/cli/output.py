@@ -5,6 +5,7 @@ import gc
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import cache
+from importlib import import_module
 from types import ModuleType
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -40,18 +41,18 @@ def in_words(verdict: str | None) -> str:
 
 
 @contextmanager
-def at_work(quiet: bool = False) -> Iterator[Any]:
-    """Import `stopgrad.jobs`, which takes seconds, and show its progress on stderr."""
+def at_work(quiet: bool = False, only: str | None = None) -> Iterator[Any]:
+    """Import `stopgrad.jobs`, or ``only`` one of its modules, and show the progress of these seconds."""
     from stopgrad._utils.progress import display, phase
 
     with display(not quiet):
         with phase("Starting", kept=False):
-            jobs = _import_jobs()
+            jobs = _import_jobs(only)
         yield jobs
 
 
 @cache
-def _import_jobs() -> ModuleType:
+def _import_jobs(only: str | None) -> ModuleType:
     """Import `stopgrad.jobs`, and exclude all objects that exist then from garbage collection.
 
     torch creates very many objects that are never garbage. Python would search them again and again, during
@@ -60,6 +61,11 @@ def _import_jobs() -> ModuleType:
     gc.disable()
     try:
         from stopgrad import jobs
+
+        if only:
+            import_module(f"{jobs.__name__}.{only}")
+        for name in () if only else jobs.__all__:
+            getattr(jobs, name)
     finally:
         gc.enable()
     gc.freeze()

@@ -15,6 +15,7 @@ from stopgrad.cli.options import (
     with_assignments,
 )
 from stopgrad.cli.output import Json, Quiet, at_work, show
+from stopgrad.cli.paths import check_paths
 from stopgrad.cli.summary import summary_lines
 from stopgrad.config import flags
 
@@ -112,6 +113,7 @@ def pretrain(
 ) -> None:
     """Train an encoder without labels. Then measure how good it is, and write a report."""
     changes = flags.settings_of({**locals(), "fit": None})
+    check_paths(data=None if data_dir or resume else data)
     with at_work(quiet) as jobs:
         from stopgrad.config.schema import RunSettings
 

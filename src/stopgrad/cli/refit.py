@@ -7,6 +7,7 @@ import typer
 
 from stopgrad.cli.options import DataSets, Device, with_assignments
 from stopgrad.cli.output import Json, Quiet, at_work, show
+from stopgrad.cli.paths import check_paths
 from stopgrad.cli.summary import summary_lines
 from stopgrad.config import flags
 
@@ -30,6 +31,7 @@ def refit(
     as_json: Json = False,
 ) -> None:
     """Improve an adapted encoder with labels. It reuses the run's vectors."""
+    check_paths(run, data)
     with at_work(quiet) as jobs:
         images = with_assignments(flags.settings_of({"data": data}), sets, ["data"]).get("data")
         summary = jobs.refit(run, labels=labels, out=out, data=images, device=device, quiet=quiet)

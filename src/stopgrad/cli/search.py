@@ -7,6 +7,7 @@ import typer
 
 from stopgrad.cli.options import DataSets, Device, Folder, Run, Tile, with_sets
 from stopgrad.cli.output import Json, Quiet, at_work, remarks, show
+from stopgrad.cli.paths import check_paths
 
 app = typer.Typer()
 
@@ -29,7 +30,8 @@ def search(
     ] = False,
 ) -> None:
     """List the images that are most similar to a picture, or to several."""
-    with at_work(quiet):
+    check_paths(run, data)
+    with at_work(quiet, only="searching"):
         from stopgrad.jobs.searching import search as job
 
         image = images if len(images) > 1 else images[0]

@@ -8,7 +8,7 @@ Shapes: N images, D width of the vectors.
 from collections.abc import Collection, Iterator, Sized
 from contextlib import closing, suppress
 from functools import partial
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 import torch
@@ -26,11 +26,13 @@ from stopgrad.embedding.vector_store import AGAIN, Records, VectorStore
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.shares import Shares
 from stopgrad.evaluation.vector_files import Floats
-from stopgrad.runs.fabric import Fabric
 from stopgrad.runs.loading import Layer, LoadedRun
 from stopgrad.runs.memory import freed_memory_kept
-from stopgrad.runs.processes import make_fabric, on_first, to_first
+from stopgrad.runs.processes import ONE_PROCESS, on_first, to_first
 from stopgrad.runs.signals import noted_signals, obey
+
+if TYPE_CHECKING:
+    from stopgrad.runs.fabric import Fabric
 
 TRIED = 32
 """Number of files that are read to find out whether a folder has moved."""
@@ -58,13 +60,13 @@ class VectorCache:
 
     def __init__(
         self, loaded: LoadedRun, part: Part, store: VectorStore, options: Options = USUAL,
-        fabric: Fabric | None = None,
+        fabric: "Fabric | None" = None,
     ) -> None:  # fmt: skip
         self.loaded, self.part, self.store, self.options = loaded, part, store, options
         self.unreadable: dict[int, str] = {}
         self.computed = np.zeros(len(part), bool)
         self.how = fingerprint(loaded, part, *options)
-        self._fabric = fabric or make_fabric("cpu", "fp32")
+        self._fabric = fabric or ONE_PROCESS
         self._keys: Ints = on_first(self._fabric, partial(keys_of, part, self.how))
         store.fall_back(self.how)
         on_first(self._fabric, self.refresh)
@@ -136,7 +138,7 @@ class VectorCache:
 
     def array(self, rows: Ints) -> Floats:
         """Return the vectors of rows that are `known`, whatever their values."""
-        vectors, start = np.empty((0, self.loaded.encoder.width), np.float32), 0
+        vectors, start = np.empty((0, 0 if len(rows) else self.loaded.encoder.width), np.float32), 0
         for block in self.blocks(rows) if len(rows) else ():  # joining them would need twice the memory
             if not start:
                 vectors = np.empty((len(rows), block.shape[1]), np.float32)

@@ -167,7 +167,7 @@ def with_cheap_encoder(loaded: LoadedRun, head: CheapHead) -> LoadedRun:
     settings = full.settings.but(resize=_quick(full.settings.resize))
     encoder = Encoder(network, settings, full.channels, layers.side, full.width + 1)
     embedder = replace(loaded.embedder.for_encoder(encoder), batch_size=BATCH)
-    return replace(loaded, encoder=encoder, embedder=embedder)
+    return replace(loaded, network_of=lambda: encoder, embedder=embedder, stamp=None)
 
 
 def _quick(resize: Resize) -> Resize:

@@ -37,17 +37,24 @@ def fingerprint(
 
     What "auto" means on this machine is left out, so that a run keeps its vectors when it moves.
     """
-    model, embedder, facts = loaded.learner or loaded.encoder, loaded.embedder, loaded.facts
+    embedder, facts = loaded.embedder, loaded.facts
     if part.images is None:
         reading = DataSettings().read_as(part.reading).reading  # a run leaves open what embed spells out
         decoding: tuple[object, ...] = (reading, part.size, part.legacy_resize)
     else:
         decoding = part.images.shape[1:]
+    preparing = (decoding, embedder.size, embedder.resize, facts.mean, facts.std)
+    options = (layer, _precision_name(loaded, precision), fast)
+    name = repr((COMPUTATION, preparing, options))
+    return bytes.fromhex(loaded.remembered(name, partial(_with_network, loaded, preparing, options)))
+
+
+def _with_network(loaded: LoadedRun, preparing: tuple[object, ...], options: tuple[object, ...]) -> str:
+    model, embedder, facts = loaded.learner or loaded.encoder, loaded.embedder, loaded.facts
     modules = [type(module).__name__ for module in model.modules()]
     if loaded.learner is None:  # as release 0.3 named them, whose saved vectors stay valid
         modules = ["SolvedLearner", *modules, "Identity", "Identity"]
-    network, options = (loaded.encoder.settings, modules), (layer, _precision_name(loaded, precision), fast)
-    preparing = (decoding, embedder.size, embedder.resize, facts.mean, facts.std)
+    network = (loaded.encoder.settings, modules)
     digest = hashlib.sha256(repr((COMPUTATION, *preparing, network, options)).encode())
     if loaded.encoder.settings.name.startswith(MODULE):  # its code may have changed, so its output counts
         shape = (1, facts.channels, embedder.size, embedder.size)
@@ -56,7 +63,7 @@ def fingerprint(
             digest.update(loaded.encoder(noise.to(embedder.device)).half().cpu().numpy().tobytes())
     for weights in (*model.parameters(), *model.buffers()):
         digest.update(weights.detach().cpu().contiguous().flatten().view(torch.uint8).numpy().data)
-    return digest.digest()
+    return digest.hexdigest()
 
 
 def _precision_name(loaded: LoadedRun, asked: str) -> str:

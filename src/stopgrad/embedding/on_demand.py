@@ -6,6 +6,7 @@ Shapes: N images, D width of the vectors.
 from collections.abc import Sequence
 from functools import cached_property
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import numpy as np
 import torch
@@ -19,9 +20,11 @@ from stopgrad.embedding.keys import NO_CONTENT, keys_of
 from stopgrad.embedding.vector_store import VectorStore
 from stopgrad.evaluation.vector_files import rows_at_once
 from stopgrad.migrations.vectors import import_run
-from stopgrad.runs.fabric import Fabric
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.runs.processes import on_first
+
+if TYPE_CHECKING:
+    from stopgrad.runs.fabric import Fabric
 
 
 class FullVectors(VectorCache):
@@ -31,7 +34,7 @@ class FullVectors(VectorCache):
     """
 
     def __init__(
-        self, loaded: LoadedRun, part: Part, options: Options = USUAL, fabric: Fabric | None = None,
+        self, loaded: LoadedRun, part: Part, options: Options = USUAL, fabric: "Fabric | None" = None,
         into: Sequence[Path] | None = None,
     ) -> None:  # fmt: skip
         options = options._replace(fast=True) if loaded.decodes_fast else options

@@ -4,7 +4,7 @@ from collections.abc import Callable, Hashable
 from contextlib import ExitStack
 from dataclasses import asdict
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 from torch import Tensor
@@ -20,13 +20,15 @@ from stopgrad.embedding.images import ImageSet
 from stopgrad.embedding.on_demand import FullVectors
 from stopgrad.embedding.vector_store import AGAIN, Records
 from stopgrad.errors import UsageError
-from stopgrad.runs.fabric import Fabric
 from stopgrad.runs.loading import LoadedRun
-from stopgrad.runs.processes import found_once, make_fabric, of_all, on_first, peers
+from stopgrad.runs.processes import ONE_PROCESS, found_once, of_all, on_first, peers
+
+if TYPE_CHECKING:
+    from stopgrad.runs.fabric import Fabric
 
 
 def run(
-    loaded: LoadedRun, find: Callable[[], ImageSet], out: Place | None, fabric: Fabric | None, name: str,
+    loaded: LoadedRun, find: Callable[[], ImageSet], out: Place | None, fabric: "Fabric | None", name: str,
     options: Options, thumbnails: bool = False,
 ) -> Embedding:  # fmt: skip
     """Do `embed` for the run ``name`` and the images that ``find`` returns. Without ``out``, write nothing.
@@ -36,7 +38,7 @@ def run(
         PeerLost: if another process has ended.
     """
     if fabric is None or not _agree(fabric, str(out)):  # each process has a file of its own
-        fabric = make_fabric("cpu", "fp32")
+        fabric = ONE_PROCESS
     with peers(fabric, AGAIN), ExitStack() as stack:
         if out is not None:
             on_first(fabric, partial(check_writable, out))
@@ -78,7 +80,7 @@ def of_all_images(
     return rows, vectors, counts
 
 
-def _agree(fabric: Fabric, own: Hashable) -> bool:
+def _agree(fabric: "Fabric", own: Hashable) -> bool:
     """Return whether all processes have the same value."""
     return len(set(of_all(fabric, own))) == 1
 

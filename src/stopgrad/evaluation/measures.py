@@ -88,8 +88,11 @@ class Embedder:
 
     def for_batches_of(self, encoder: Encoder) -> "Embedder":
         """Return an embedder with smaller batches for an adapted encoder, which holds many feature maps."""
-        fitting = min(256, max(32, 32 * 64**2 // self.size**2))
-        return replace(self, batch_size=fitting) if isinstance(encoder.body, Adapted) else self
+        return self.for_many_maps() if isinstance(encoder.body, Adapted) else self
+
+    def for_many_maps(self) -> "Embedder":
+        """Return an embedder with the batches of an adapted encoder."""
+        return replace(self, batch_size=min(256, max(32, 32 * 64**2 // self.size**2)))
 
     @torch.no_grad()
     def embed(self, learner: Learner, part: Part) -> Embedding:

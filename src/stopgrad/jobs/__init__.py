@@ -1,15 +1,9 @@
 """The commands as Python functions, a file or folder for each. The command line calls the same functions.
 
-The other files hold what several commands share. Start reading at ``inputs.py``.
+The other files hold what several commands share. Start reading at ``inputs.py``. Each name of
+``__init__.pyi`` is imported when it is first used, so that a command does not wait for the others.
 """
 
-from stopgrad.jobs.adapting import adapt
-from stopgrad.jobs.embedding import embed
-from stopgrad.jobs.exporting import export
-from stopgrad.jobs.finetuning.finetune import finetune
-from stopgrad.jobs.loading import load_encoder
-from stopgrad.jobs.pretraining import pretrain
-from stopgrad.jobs.probing import probe
-from stopgrad.jobs.refitting import refit
+import lazy_loader as _lazy
 
-__all__ = ["adapt", "embed", "export", "finetune", "load_encoder", "pretrain", "probe", "refit"]
+__getattr__, __dir__, __all__ = _lazy.attach_stub(__name__, __file__)

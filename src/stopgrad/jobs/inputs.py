@@ -5,7 +5,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from functools import cache, partial
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 from torch import nn
 
@@ -23,10 +23,12 @@ from stopgrad.labels.record.defaults import is_copy
 from stopgrad.labels.record.derived import with_present_labels
 from stopgrad.labels.record.record import Record
 from stopgrad.networks._given import template_of
-from stopgrad.runs.fabric import Fabric
 from stopgrad.runs.images import run_data, with_changes
 from stopgrad.runs.lineage import tell_newest
 from stopgrad.runs.loading import LoadedRun, load_run
+
+if TYPE_CHECKING:
+    from stopgrad.runs.fabric import Fabric
 
 Data: TypeAlias = ImagesLike
 
@@ -68,14 +70,14 @@ class Inputs:
     def open(
         cls, run: str | Path, data: Data = None, labels: LabelsLike = None, device: str = "auto", *,
         model: nn.Module | None = None, exact: bool = False,
-        precision: flags.Precision | None = "auto", fabric: Fabric | None = None,
+        precision: flags.Precision | None = "auto", fabric: "Fabric | None" = None, lazily: bool = False,
     ) -> "Inputs":  # fmt: skip
         """Open Python objects among the arguments; `UsageError` for a wrong one. The run need not exist yet.
 
-        ``precision`` and ``fabric`` are as for `load_run`.
+        ``precision``, ``fabric`` and ``lazily`` are as for `load_run`.
         """
         module, settings = template_of(model), as_data(data)
-        load = cache(partial(_load, Path(run), device, precision, fabric, module))
+        load = cache(partial(_load, Path(run), device, precision, fabric, module, lazily))
         return cls(Path(run), settings, labels_in_order(labels, data, settings), device, module, exact, load)
 
     @property

@@ -140,7 +140,11 @@ def _copy_of(path: Path) -> Path:
 
 def encoder_digest(loaded: LoadedRun) -> str:
     """Return a hash of the encoder's weights."""
-    digest = hashlib.sha256()
-    for _, weights in sorted(loaded.encoder.state_dict().items()):
-        digest.update(weights.cpu().contiguous().flatten().view(torch.uint8).numpy().data)
-    return digest.hexdigest()
+
+    def compute() -> str:
+        digest = hashlib.sha256()
+        for _, weights in sorted(loaded.encoder.state_dict().items()):
+            digest.update(weights.cpu().contiguous().flatten().view(torch.uint8).numpy().data)
+        return digest.hexdigest()
+
+    return loaded.remembered("weights", compute)

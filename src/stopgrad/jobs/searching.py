@@ -109,7 +109,9 @@ def search(
     if count < 1:
         raise UsageError("count: must be at least 1")
     with display(not quiet):
-        source = ImageSource.find(Inputs.open(run, data, device=device, model=model, exact=exact))
+        source = ImageSource.find(
+            Inputs.open(run, data, device=device, model=model, exact=exact, lazily=True)
+        )
         pictures = [_pixels(source, one) for one in examples]
         query = torch.stack([vector_of(source.loaded, pixels) for pixels in pictures])
         inference = inference_for(source)

@@ -5,7 +5,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
-from stopgrad.data.decoding.decode import printable
+from stopgrad._utils.paths import printable
 from stopgrad.data.files.stores import Store
 from stopgrad.data.settings import DataSettings
 from stopgrad.data.tiles.grid import file_of

@@ -1,10 +1,12 @@
 """Build networks from settings, for a new run and for a run on disk."""
 
-from typing import NamedTuple
+from contextlib import nullcontext
+from typing import TYPE_CHECKING, NamedTuple
 
 import torch
 from torch import Tensor, nn
 
+from stopgrad._utils.resize import Resize
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.sources import Dataset
@@ -18,8 +20,10 @@ from stopgrad.networks._given import MODULE
 from stopgrad.networks.encoders import Encoder, EncoderSettings, build_encoder
 from stopgrad.networks.patches import PATCHES, PatchEncoder
 from stopgrad.networks.teacher import TeacherEncoder
-from stopgrad.runs.fabric import Fabric
 from stopgrad.starting_weights import Start
+
+if TYPE_CHECKING:
+    from stopgrad.runs.fabric import Fabric
 
 
 class DataFacts(NamedTuple):
@@ -86,7 +90,7 @@ def _fresh_learner(settings: RunSettings, facts: DataFacts, module: nn.Module | 
 
 
 def build_embedder(
-    settings: RunSettings | AdaptSettings, facts: DataFacts, fabric: Fabric, model: Learner | Encoder
+    settings: RunSettings | AdaptSettings, facts: DataFacts, fabric: "Fabric", model: Learner | Encoder
 ) -> Embedder:
     """Build the embedder, which prepares images for the model. Training uses its ``normalise`` too."""
     mean = torch.tensor(facts.mean, device=fabric.device)[:, None, None]
@@ -103,6 +107,14 @@ def build_embedder(
         shares=Shares(fabric.global_rank, fabric.world_size, fabric.device),
         resize=encoder.settings.resize,
     ).for_batches_of(encoder)  # fmt: skip
+
+
+def adapted_embedder(
+    settings: AdaptSettings, resize: Resize, device: torch.device, shares: Shares
+) -> Embedder:
+    """Return the embedder of an adapted encoder, whose sources normalise images and choose the precision."""
+    embedder = Embedder(settings.view_size, device, lambda x: x, nullcontext, shares=shares, resize=resize)
+    return embedder.for_many_maps()
 
 
 def uses_channels_last(learner: nn.Module, device: torch.device) -> bool:

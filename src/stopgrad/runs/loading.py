@@ -1,31 +1,42 @@
 """Load a run from disk, ready to embed images."""
 
-from contextlib import nullcontext
-from dataclasses import dataclass, field, replace
+import hashlib
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import cache
+from importlib.metadata import version
 from pathlib import Path
-from typing import Literal
+from typing import TYPE_CHECKING, Literal
 
+import torch
 from torch import nn
 
 from stopgrad._utils.caller import state_kept
+from stopgrad._utils.files import write_text
 from stopgrad.config.adapt import AdaptSettings, stored_settings
 from stopgrad.config.flags import Precision
 from stopgrad.config.machine import frozen_precision, resolve_device
 from stopgrad.config.runs import checkpoint_of
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.decoding.reading import Reading
+from stopgrad.data.files.caches.space import cache_folder
 from stopgrad.evaluation.measures import Embedder
+from stopgrad.evaluation.shares import ALONE, Shares
 from stopgrad.methods.method import Learner
 from stopgrad.networks._given import refuse_unused
 from stopgrad.networks._unset import unset_encoder
 from stopgrad.networks.adapted import set_precision
 from stopgrad.networks.encoders import Encoder, EncoderSettings
-from stopgrad.runs.build import DataFacts, build_embedder, build_learner
-from stopgrad.runs.fabric import Fabric
+from stopgrad.runs.build import DataFacts, adapted_embedder, build_embedder, build_learner
 from stopgrad.runs.processes import make_fabric
 from stopgrad.runs.whereabouts import Whereabouts
 from stopgrad.stored.checkpoint import restore_weights
 from stopgrad.stored.run import RunFolder
+from stopgrad.version import VERSION
+
+if TYPE_CHECKING:
+    from stopgrad.runs.fabric import Fabric
 
 Layer = Literal["h", "z"]
 
@@ -36,16 +47,37 @@ class LoadedRun:
 
     ``learner`` holds the encoder and the other networks of a training. A run of `adapt` has none. The data
     settings name the places where the images and the table are now, as ``whereabouts`` has found them.
+    ``network_of`` returns the `encoder`, the same one each time. A run has a ``stamp`` of its checkpoint if
+    it was loaded ``lazily``.
     """
 
     folder: RunFolder
     settings: RunSettings | AdaptSettings
     facts: DataFacts
-    encoder: Encoder
+    network_of: Callable[[], Encoder]
     learner: Learner | None
     embedder: Embedder
     step: int
     whereabouts: Whereabouts = field(default_factory=Whereabouts)
+    stamp: str | None = None
+
+    @property
+    def encoder(self) -> Encoder:
+        """The encoder with its weights."""
+        return self.network_of()
+
+    def remembered(self, name: str, compute: Callable[[], str]) -> str:
+        """Return a fact about the encoder. With a ``stamp``, the user's cache keeps it under its name."""
+        if self.stamp is None:
+            return compute()
+        file = cache_folder() / "encoders" / hashlib.sha256(f"{self.stamp} {name}".encode()).hexdigest()
+        with suppress(OSError, ValueError):
+            if fact := file.read_text(encoding="ascii"):
+                return fact
+        fact = compute()
+        with suppress(OSError):
+            write_text(file, fact)
+        return fact
 
     @property
     def reading(self) -> Reading:
@@ -80,8 +112,9 @@ def load_run(
     path: Path,
     device: str = "auto",
     precision: Precision | None = None,
-    fabric: Fabric | None = None,
+    fabric: "Fabric | None" = None,
     module: nn.Module | None = None,
+    lazily: bool = False,
 ) -> LoadedRun:
     """Load a run from its last checkpoint. The training data are not needed.
 
@@ -94,6 +127,8 @@ def load_run(
             which a run saves: its own if it is adapted, and float32 if it is trained.
         fabric: that of one of several processes, in place of ``device`` and ``precision``.
         module: the user's own network, if the run has trained one; see `template_of`.
+        lazily: whether to build an adapted encoder only when it is needed, since that and its libraries take
+            seconds. The caller must not change its weights.
 
     Raises:
         UsageError: if there is no run or no checkpoint, or if it is damaged.
@@ -105,22 +140,41 @@ def load_run(
     settings = settings.model_copy(update={"data": found.applied(settings.data)})
     channels, mean, std, classes, images = content["data"]
     facts = DataFacts(channels, tuple(mean), tuple(std), classes and tuple(classes), images)
-    if isinstance(settings, AdaptSettings):
-        own = EncoderSettings.model_validate(content["settings"]["encoder"])
-        learner, encoder = None, unset_encoder(own, channels, settings.view_size, module)
-    else:
-        learner = build_learner(settings, facts, module=module)
-        encoder = learner.encoder
-    refuse_unused(module, encoder.settings.name, path)
-    networks = nn.ModuleDict({"encoder": encoder}) if learner is None else learner
-    restore_weights(networks, content["learner"], path)
+    step, weights = int(content["step"]), content["learner"]
     numbers: str = precision or settings.precision
-    is_possible = numbers != "fp16" or resolve_device(device) == "cuda"
-    fabric = fabric or make_fabric(device, numbers if is_possible and numbers != "auto" else "fp32")
-    fabric.to_device(networks.eval())
-    embedder = build_embedder(settings, facts, fabric, encoder if learner is None else learner)
-    if learner is None and numbers != "fp16":
-        numbers = settings.precision if numbers == "auto" else numbers
-        set_precision(encoder, frozen_precision(numbers, fabric.device))
-        embedder = replace(embedder, autocast=nullcontext)  # the head needs float32
-    return LoadedRun(folder, settings, facts, encoder, learner, embedder, int(content["step"]), found)
+    if numbers == "fp16" and resolve_device(device) != "cuda":
+        numbers = "fp32"
+    if isinstance(settings, RunSettings):
+        learner = build_learner(settings, facts, module=module)
+        refuse_unused(module, learner.encoder.settings.name, path)
+        restore_weights(learner, weights, path)
+        fabric = fabric or make_fabric(device, "fp32" if numbers == "auto" else numbers)
+        fabric.to_device(learner.eval())
+        embedder = build_embedder(settings, facts, fabric, learner)
+        return LoadedRun(folder, settings, facts, lambda: learner.encoder, learner, embedder, step, found)
+
+    own = EncoderSettings.model_validate(content["settings"]["encoder"])
+    refuse_unused(module, own.name, path)
+    place = torch.device(resolve_device(device)) if fabric is None else fabric.device
+    shares = ALONE if fabric is None else Shares(fabric.global_rank, fabric.world_size, place)
+    embedder = adapted_embedder(settings, own.resize, place, shares)
+    numbers = frozen_precision(settings.precision if numbers == "auto" else numbers, place)
+
+    @cache
+    @state_kept()
+    def encoder() -> Encoder:
+        built = unset_encoder(own, channels, embedder.size, module)
+        restore_weights(nn.ModuleDict({"encoder": built}), weights, path)
+        weights.clear()  # their memory
+        set_precision(built, numbers)
+        return built.to(place).eval()
+
+    if not lazily:
+        encoder()
+    stamp = _stamp(path if path.is_file() else folder.checkpoint) if lazily else None
+    return LoadedRun(folder, settings, facts, encoder, None, embedder, step, found, stamp)
+
+
+def _stamp(checkpoint: Path) -> str:
+    """Return a text that changes with an adapted encoder. Its checkpoint has a checksum of the weights."""
+    return f"{hashlib.sha256(checkpoint.read_bytes()).hexdigest()} {VERSION} {version('timm')}"

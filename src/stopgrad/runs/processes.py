@@ -1,4 +1,7 @@
-"""The processes of a job: one, or several that torchrun or srun has started."""
+"""The processes of a job: one, or several that torchrun or srun has started.
+
+Fabric is imported only when it is used, because that takes nearly as long as importing torch.
+"""
 
 import logging
 import os
@@ -9,7 +12,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext, suppress
 from datetime import timedelta
 from functools import cache, partial
-from typing import Any, TypeVar
+from types import SimpleNamespace
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import torch
 import torch.distributed as dist
@@ -21,13 +25,17 @@ from stopgrad.data.files.node_copies import compare_copies
 from stopgrad.data.sources import Part
 from stopgrad.data.workers.sharing import Team, helped_by
 from stopgrad.errors import PeerLost, UsageError
-from stopgrad.runs.fabric import DDPStrategy, Fabric, environments
+
+if TYPE_CHECKING:
+    from stopgrad.runs.fabric import Fabric, environments
 
 log = logging.getLogger(__name__)
 
 T = TypeVar("T")
 
 FABRIC: dict[str, Any] = {"fp32": "32-true", "bf16": "bf16-mixed", "fp16": "16-mixed"}
+ONE_PROCESS = cast("Fabric", SimpleNamespace(world_size=1, global_rank=0, is_global_zero=True))
+"""Stands for Fabric in the functions of this file, if a process shares no work."""
 RESUME = (
     "any checkpoint is kept: start the job again with --resume, or let torchrun restart it with "
     "--max-restarts"
@@ -39,18 +47,20 @@ PATIENCE = timedelta(hours=24)
 """The same in `on_first`, where the first process may list, or write the vectors of, very many images."""
 
 
-def launch(settings: RunSettings | AdaptSettings) -> Fabric:
+def launch(settings: RunSettings | AdaptSettings) -> "Fabric":
     """Call `connect` with the device and the precision of a run. Adapted networks have their own."""
     return connect(settings.device, "fp32" if isinstance(settings, AdaptSettings) else settings.precision)
 
 
-def connect(device: str, precision: str) -> Fabric:
+def connect(device: str, precision: str) -> "Fabric":
     """Create Fabric for this process, which runs alone or was started by torchrun or SLURM's srun.
 
     Raises:
         UsageError: if srun's variables do not give the number of processes per node, or if it differs.
         PeerLost: if not all processes connect within `TIMEOUT`.
     """
+    from stopgrad.runs.fabric import DDPStrategy
+
     environment = cluster()
     world = environment.world_size()
     if world == 1:
@@ -83,7 +93,7 @@ def connect(device: str, precision: str) -> Fabric:
     return fabric
 
 
-def _rejoin_after_restart(device: torch.device, environment: environments.ClusterEnvironment) -> None:
+def _rejoin_after_restart(device: torch.device, environment: "environments.ClusterEnvironment") -> None:
     """Open the process group after torchrun has restarted the processes on one machine.
 
     The store through which processes connect still holds the addresses of the dead ones (PyTorch 2.15). So
@@ -106,7 +116,7 @@ def _rejoin_after_restart(device: torch.device, environment: environments.Cluste
     )  # fmt: skip
 
 
-def cluster() -> environments.ClusterEnvironment:
+def cluster() -> "environments.ClusterEnvironment":
     """Detect what started this process, with its rank and the number of processes.
 
     torchrun is checked before SLURM, because srun may start torchrun. A batch script trains alone, since only
@@ -115,6 +125,8 @@ def cluster() -> environments.ClusterEnvironment:
     Raises:
         UsageError: if the nodes of srun have different or unknown numbers of tasks.
     """
+    from stopgrad.runs.fabric import environments
+
     if started_by_torchrun():
         return environments.TorchElasticEnvironment()
     tasks = int(os.environ.get("SLURM_NTASKS", 1))
@@ -149,6 +161,8 @@ def has_peers(device: str) -> bool:
 
 def started_by_torchrun() -> bool:
     """Whether torchrun started this process."""
+    from stopgrad.runs.fabric import environments
+
     return bool(environments.TorchElasticEnvironment.detect())
 
 
@@ -163,8 +177,9 @@ def restartable() -> bool:
     return int(os.environ.get("SLURM_RESTART_COUNT", 0)) > 0
 
 
-def make_fabric(device: str, precision: str, **processes: Any) -> Fabric:
+def make_fabric(device: str, precision: str, **processes: Any) -> "Fabric":
     """Create Fabric for a device and a precision ("fp32", "bf16" or "fp16"), by default for one process."""
+
     processes = processes or {"devices": 1, "plugins": environments.LightningEnvironment()}
     # Fabric reports its precision on stderr, where an error message should be the only line
     if (logger := logging.getLogger("lightning_fabric")).level != logging.WARNING:
@@ -173,7 +188,7 @@ def make_fabric(device: str, precision: str, **processes: Any) -> Fabric:
 
 
 @contextmanager
-def peers(fabric: Fabric, advice: str = RESUME) -> Iterator[None]:
+def peers(fabric: "Fabric", advice: str = RESUME) -> Iterator[None]:
     """While open, raise `PeerLost` with advice if communication with another process fails.
 
     gloo and NCCL raise different errors. Those of gloo are plain RuntimeErrors, recognised by their text.
@@ -203,7 +218,7 @@ def _failed_message(error: RuntimeError) -> str | None:
     return text.splitlines()[0].rpartition("] ")[2].partition(". ")[0][:160]
 
 
-def on_first(fabric: Fabric, compute: Callable[[], Any]) -> Any:
+def on_first(fabric: "Fabric", compute: Callable[[], Any]) -> Any:
     """Return to all processes what the first one computes, or raise its `UsageError` in all.
 
     While the others wait, they take their shares of any `shared_map`.
@@ -232,7 +247,7 @@ def _patient_group(world: dist.ProcessGroup) -> Any:
     return dist.new_group(timeout=PATIENCE)
 
 
-def found_once(fabric: Fabric, find: Callable[[], T], part_of: Callable[[T], Part]) -> T:
+def found_once(fabric: "Fabric", find: Callable[[], T], part_of: Callable[[T], Part]) -> T:
     """Let the first process list the images, and send the result of ``find`` to the others.
 
     The others call it themselves afterwards if the images are in memory, or unless ``find`` is a
@@ -258,7 +273,7 @@ def found_once(fabric: Fabric, find: Callable[[], T], part_of: Callable[[T], Par
     return own
 
 
-def to_first(fabric: Fabric, own: T) -> list[T]:
+def to_first(fabric: "Fabric", own: T) -> list[T]:
     """Return the value of each process to the first one, and an empty list to the others."""
     values = [own] * fabric.world_size if fabric.is_global_zero else []
     if fabric.world_size > 1:
@@ -266,7 +281,7 @@ def to_first(fabric: Fabric, own: T) -> list[T]:
     return values
 
 
-def of_all(fabric: Fabric, own: T) -> list[T]:
+def of_all(fabric: "Fabric", own: T) -> list[T]:
     """Return the value of each process."""
     values = [own] * fabric.world_size
     if fabric.world_size > 1:

@@ -16,8 +16,10 @@ half, a quarter or an eighth of its size with a fraction of the work.
 """
 
 import importlib
+import itertools
 import os
 import re
+import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from functools import cache
@@ -107,11 +109,6 @@ def denied_as_unreadable(store: _Placed) -> Iterator[None]:
         if store.archives or not in_bucket(store.place):
             raise
         raise UnreadableImage("denied or archived") from error
-
-
-def printable(path: str) -> str:
-    """Return ``path`` with escapes for bytes that are not UTF-8, so that any log or table can hold it."""
-    return path if path.isascii() else os.fsencode(path).decode("utf-8", "backslashreplace")
 
 
 def suffix_of(name: str) -> str:
@@ -339,10 +336,14 @@ def _size_of_jpeg(encoded: bytes) -> tuple[int, int] | None:
     return None
 
 
+FEW_JPEGS, _JPEGS = 200, itertools.count()
+"""So many JPEGs are left to Pillow before torchvision is imported for them, which takes a second."""
+
+
 def _native_jpeg(encoded: bytes) -> Pixels | None:
     """Decode an RGB or grey JPEG to uint8 (3, H, W); return None if torchvision cannot."""
-    decode = _decoder()
-    if decode is None:
+    is_worthwhile = "torchvision" in sys.modules or next(_JPEGS) >= FEW_JPEGS
+    if not is_worthwhile or (decode := _decoder()) is None:
         return None
     try:
         pixels: Pixels = decode(torch.frombuffer(bytearray(encoded), dtype=torch.uint8)).numpy()

@@ -15,8 +15,8 @@ from typing import Any
 
 import numpy as np
 
+from stopgrad._utils.paths import printable
 from stopgrad._utils.progress import phase, warn
-from stopgrad.data.decoding.decode import printable
 from stopgrad.data.files.ahead import is_remote
 from stopgrad.data.files.blobs import Texts
 from stopgrad.data.files.caches.file_checks import Ints, forget_shared

@@ -11,7 +11,8 @@ from typing import IO, Any, Protocol, cast
 import numpy as np
 from numpy.typing import NDArray
 
-from stopgrad.data.decoding.decode import Source, printable
+from stopgrad._utils.paths import printable
+from stopgrad.data.decoding.decode import Source
 from stopgrad.data.decoding.failures import raise_if_machine
 from stopgrad.data.decoding.reading import Reading
 from stopgrad.data.files.ahead import announced

@@ -15,7 +15,8 @@ from pathlib import Path
 import numpy as np
 
 from stopgrad._utils.extras import install
-from stopgrad.data.decoding.decode import SUFFIXES, is_dicom, printable, reads_heic, suffix_of
+from stopgrad._utils.paths import printable
+from stopgrad.data.decoding.decode import SUFFIXES, is_dicom, reads_heic, suffix_of
 from stopgrad.data.decoding.failures import (
     is_deleted,
     raise_if_machine,

@@ -11,10 +11,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
-from difflib import get_close_matches
 from pathlib import Path
 
-from stopgrad.data.decoding.decode import printable
+from stopgrad._utils.paths import no_folder
 from stopgrad.data.files.buckets.clients import disconnect
 from stopgrad.data.files.buckets.listing import Listing
 from stopgrad.data.files.caches.downloads import downloads
@@ -23,7 +22,6 @@ from stopgrad.data.files.storage import Place, resolved
 from stopgrad.data.files.stores import Files
 from stopgrad.data.finding.folder_files import FileList, list_files, list_objects, unchanged
 from stopgrad.data.skipped import Skipped
-from stopgrad.errors import UsageError
 
 
 @dataclass(frozen=True, eq=False)
@@ -68,7 +66,7 @@ def index_folder(root: Place, workers: int | None = None, every: bool = False) -
         UsageError: if there is no such folder.
     """
     if isinstance(root, Path) and not os.path.isdir(root):  # unlike root.is_dir(), it accepts any name
-        raise _no_folder(root)
+        raise no_folder(root)
     key, kept = str(resolved(root)), _kept.get()
     if kept is not None and (key, every) in kept:
         return kept[key, every]
@@ -104,16 +102,3 @@ def index_folder(root: Place, workers: int | None = None, every: bool = False) -
 def has_images(root: Path) -> bool:
     """Whether a path is a folder with an image somewhere below it."""
     return os.path.isdir(root) and len(list_files(root, every=False)[0].paths) > 0
-
-
-def _no_folder(path: Path) -> UsageError:
-    """Return the error for a path that is not a folder. It suggests existing folders."""
-    shown = printable(str(path)).replace("\n", " ")
-    if os.path.exists(path):
-        return UsageError(f"data: {shown} is a file; choose the folder that contains the images")
-    there = next(parent for parent in path.parents if os.path.isdir(parent))
-    folders = sorted(entry.name for entry in there.iterdir() if entry.is_dir() and entry.name[0] != ".")
-    if near := get_close_matches(path.parts[len(there.parts)], folders, 1):
-        return UsageError(f"data: no folder {shown}; did you mean {there / near[0]}?")
-    listed = ", ".join(folders[:8]) + (", ..." if len(folders) > 8 else "")
-    return UsageError(f"data: no folder {shown}; the folders in {there.absolute()}: {listed or 'none'}")

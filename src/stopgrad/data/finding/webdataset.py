@@ -32,8 +32,9 @@ import numpy as np
 import torch
 
 from stopgrad._utils.extras import require
+from stopgrad._utils.paths import printable
 from stopgrad.data.assemble import PART_NAMES, Found, grouped, skipped_rows
-from stopgrad.data.decoding.decode import ADDED_SUFFIXES, SUFFIXES, UnreadableImage, printable
+from stopgrad.data.decoding.decode import ADDED_SUFFIXES, SUFFIXES, UnreadableImage
 from stopgrad.data.decoding.failures import (
     raise_if_machine,
 )

@@ -6,9 +6,10 @@ from dataclasses import replace
 
 import numpy as np
 
+from stopgrad._utils.paths import printable
 from stopgrad.data._versions import DataRules
 from stopgrad.data.assemble import PART_NAMES, Found, grouped
-from stopgrad.data.decoding.decode import UnreadableImage, printable, read_image
+from stopgrad.data.decoding.decode import UnreadableImage, read_image
 from stopgrad.data.files.ahead import announced
 from stopgrad.data.files.caches.file_checks import read_cache, write_cache
 from stopgrad.data.files.storage import resolved, stamp_of

@@ -74,7 +74,7 @@ def classify(
     """
     with display(not quiet):
         changes = data_changes(data, tile=tile, batch=batch)
-        inputs = Inputs.open(run, changes, labels, device, model=model, exact=exact)
+        inputs = Inputs.open(run, changes, labels, device, model=model, exact=exact, lazily=True)
         if align:
             classifier = _to_align(inputs, classifier)
         local_input(classifier)

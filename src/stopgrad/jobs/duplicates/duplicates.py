@@ -49,7 +49,7 @@ def duplicates(
     if out is not None:
         check_table(out)
     with display(not quiet):
-        source = ImageSource.find(Inputs.open(run, data, device=device, model=model))
+        source = ImageSource.find(Inputs.open(run, data, device=device, model=model, lazily=True))
         embedded = inference_for(source).for_candidates()
         groups, lost = _compare(embedded, embedded.source.settings.workers)
     rows = [

@@ -3,8 +3,8 @@
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 
+from stopgrad._utils.paths import printable
 from stopgrad.data.assemble import Column, Found
-from stopgrad.data.decoding.decode import printable
 from stopgrad.data.files.stores import Store
 from stopgrad.data.finding.folder_index import FolderIndex
 from stopgrad.data.settings import NONE, DataSettings

@@ -10,7 +10,8 @@ from dataclasses import dataclass, replace
 from functools import partial
 from itertools import chain, islice
 
-from stopgrad.data.decoding.decode import SUFFIXES, printable
+from stopgrad._utils.paths import printable
+from stopgrad.data.decoding.decode import SUFFIXES
 from stopgrad.data.files.blobs import Texts
 from stopgrad.data.files.caches.space import tables_folder
 from stopgrad.data.files.storage import Place, exists, relative

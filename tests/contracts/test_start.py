@@ -1,0 +1,101 @@
+"""Commands import only what they use. These tests look at the imported modules, since times vary."""
+
+import subprocess
+import sys
+
+import numpy as np
+import pytest
+import torch
+from PIL import Image
+
+import stopgrad as sg
+from stopgrad.cli.paths import DATA_SETS
+from stopgrad.data.sources import DATASETS
+from stopgrad.jobs.model_files import encoder_digest
+from stopgrad.runs.loading import load_run
+from stopgrad.stored.checkpoint import load_checkpoint, save_checkpoint
+from stopgrad.stored.run import RunFolder
+
+from ..adaptation.savings import assume_a_pace, leave_out
+from ..adaptation.tiny_networks import publish
+
+OF_NETWORKS = {"timm", "torchvision", "torch._dynamo"}
+OF_TRAINING = {"lightning_fabric", "stopgrad.training", "stopgrad.adaptation.pipeline"}
+OF_OTHER_WORK = {"sklearn", "pandas", "scipy.stats", "plotly", "fastapi"}
+_PROGRAM = """
+import atexit, sys
+from stopgrad.cli import main
+atexit.register(lambda: print(*sys.modules))
+main()
+"""
+
+
+def ran(*words, cwd=None):
+    """Run a command in a new process. Return its status, its stderr, and the modules that it has imported."""
+    command = [sys.executable, "-c", _PROGRAM, *map(str, words)]
+    ended = subprocess.run(command, capture_output=True, text=True, check=False, cwd=cwd)
+    return ended.returncode, ended.stderr, set(ended.stdout.splitlines()[-1].split())
+
+
+@pytest.fixture(scope="module")
+def run(tmp_path_factory):
+    folder, random = tmp_path_factory.mktemp("start"), np.random.default_rng(0)
+    for i in range(40):
+        (file := folder / "images" / "ab"[i % 2] / f"{i}.jpg").parent.mkdir(parents=True, exist_ok=True)
+        Image.fromarray(random.integers(0, 100, (32, 32, 3), np.uint8) + 150 * (i % 2)).save(file)
+    torch.manual_seed(0)
+    small = {"sources": [publish("test_resnet", folder, 32)], "views": 1, "width": 6, "choose_by": "rule"}
+    with pytest.MonkeyPatch.context() as patch:
+        assume_a_pace(patch)
+        leave_out(patch, "report", "export")
+        sg.adapt(folder / "images", folder / "run", ignore="none", brief=True, quiet=True, **small)
+    return folder / "run"
+
+
+@pytest.mark.ci
+def test_a_repeated_classify_builds_no_network(run, tmp_path):
+    sg.classify(run, tmp_path / "first.csv", quiet=True)
+    status, said, modules = ran("classify", run, "--out", tmp_path / "again.csv")
+    assert status == 0, said
+    assert not modules & (OF_NETWORKS | OF_TRAINING | OF_OTHER_WORK)
+    assert (tmp_path / "again.csv").read_bytes() == (tmp_path / "first.csv").read_bytes()
+
+
+@pytest.mark.ci
+def test_search_imports_only_the_network(run):
+    status, said, modules = ran("search", run, "a/0.jpg")
+    assert status == 0, said
+    assert not modules & (OF_TRAINING | OF_OTHER_WORK)
+
+
+@pytest.mark.ci
+def test_what_is_remembered_of_an_encoder_changes_with_its_weights(run, tmp_path):
+    content, other = load_checkpoint(RunFolder(run).checkpoint), RunFolder(tmp_path)
+    other.config.write_bytes(RunFolder(run).config.read_bytes())
+    digests = []
+    for _ in range(2):
+        content["learner"]["encoder.body.head.bias"] = content["learner"]["encoder.body.head.bias"] + 1
+        save_checkpoint(other.checkpoint, content)
+        digests.append({encoder_digest(load_run(tmp_path, lazily=lazily)) for lazily in (True, True, False)})
+    assert list(map(len, digests)) == [1, 1]
+    assert digests[0] != digests[1]
+
+
+@pytest.mark.parametrize(
+    ("words", "message"),
+    [
+        (("classify", "rum", "--out", "classes.csv"), "rum: not a run folder"),
+        (("search", ".", "a.png", "--data", "photo"), "no folder photo; did you mean photos?"),
+        (("adapt", "--data", "photos/cats"), "no folder photos/cats"),
+    ],
+)
+def test_a_mistyped_path_is_refused_before_torch(words, message, tmp_path):
+    (tmp_path / "photos").mkdir()
+    status, said, modules = ran(*words, cwd=tmp_path)
+    assert (status, len(said.splitlines())) == (2, 1)
+    assert message in said
+    assert not modules & {"torch", "pydantic", "scipy"}
+
+
+def test_no_data_set_is_taken_for_a_mistyped_path():
+    assert set(DATA_SETS) == set(DATASETS)
