@@ -184,7 +184,7 @@ def test_a_faulty_program_is_not_called_bad_input(stopgrad, monkeypatch):
         raise RuntimeError("a bug")
 
     monkeypatch.setattr("stopgrad.jobs.probe", broken)
-    monkeypatch.setattr(sys, "argv", ["stopgrad", "probe", "x"])
+    monkeypatch.setattr(sys, "argv", ["stopgrad", "probe", "."])
     with pytest.raises(RuntimeError, match="a bug"):
         cli.main()
 

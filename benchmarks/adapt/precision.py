@@ -85,7 +85,10 @@ def speed(folder: Path, work: Path) -> list[list[object]]:
     usual, precisions = "DINOv2 in transformers, fp32", dict.fromkeys(["fp32", frozen_precision("auto", CPU)])
     sides = {usual: lambda batch: network(pixels(batch)), "ours, PyTorch's usual kernels, fp32": ours(None)}
     for precision in precisions:
-        sides |= {f"DINOv2, our kernels, {precision}": rival(precision), f"ours, {precision}": ours(precision)}
+        sides |= {
+            f"DINOv2, our kernels, {precision}": rival(precision),
+            f"ours, {precision}": ours(precision),
+        }
     with freed_memory_kept():
         passes = {name: partial(one_pass, side) for name, side in sides.items()}
         seconds = harness.in_turns(passes, ROUNDS, time.process_time)

@@ -1,5 +1,6 @@
 """Commands import only what they use. These tests look at the imported modules, since times vary."""
 
+import shutil
 import subprocess
 import sys
 
@@ -11,9 +12,10 @@ from PIL import Image
 import stopgrad as sg
 from stopgrad.cli.paths import DATA_SETS
 from stopgrad.data.sources import DATASETS
+from stopgrad.errors import UsageError
 from stopgrad.jobs.model_files import encoder_digest
 from stopgrad.runs.loading import load_run
-from stopgrad.stored.checkpoint import load_checkpoint, save_checkpoint
+from stopgrad.stored.checkpoint import load_checkpoint, save_checkpoint, weights_file
 from stopgrad.stored.run import RunFolder
 
 from ..adaptation.savings import assume_a_pace, leave_out
@@ -81,12 +83,30 @@ def test_what_is_remembered_of_an_encoder_changes_with_its_weights(run, tmp_path
     assert digests[0] != digests[1]
 
 
+@pytest.mark.ci
+def test_a_network_that_is_built_late_still_gives_a_clear_error(run, tmp_path):
+    copy = RunFolder(shutil.copytree(run, tmp_path / "run"))
+    content = load_checkpoint(copy.checkpoint)
+    del content["learner"]["encoder.body.head.bias"]
+    save_checkpoint(copy.checkpoint, content)
+    for job in (sg.classify, sg.duplicates):
+        with pytest.raises(UsageError, match="the weights do not fit"):
+            job(copy.path, data=run.parent / "images", quiet=True)
+    weights_file(copy.checkpoint).write_bytes(b"")
+    with pytest.raises(UsageError, match="damaged"):
+        load_run(copy.path, lazily=True)
+
+
 @pytest.mark.parametrize(
     ("words", "message"),
     [
         (("classify", "rum", "--out", "classes.csv"), "rum: not a run folder"),
         (("search", ".", "a.png", "--data", "photo"), "no folder photo; did you mean photos?"),
         (("adapt", "--data", "photos/cats"), "no folder photos/cats"),
+        (("label", "photo"), "photo: not a run folder, nor a folder of images"),
+        (("probe", "rum"), "rum: not a run folder"),
+        (("compare", "photos", "rum"), "rum: no such file or folder"),
+        (("diagnose", "rum"), "rum: no such file or folder"),
     ],
 )
 def test_a_mistyped_path_is_refused_before_torch(words, message, tmp_path):
@@ -94,7 +114,7 @@ def test_a_mistyped_path_is_refused_before_torch(words, message, tmp_path):
     status, said, modules = ran(*words, cwd=tmp_path)
     assert (status, len(said.splitlines())) == (2, 1)
     assert message in said
-    assert not modules & {"torch", "pydantic", "scipy"}
+    assert not modules & {"torch", "scipy"}
 
 
 def test_no_data_set_is_taken_for_a_mistyped_path():

@@ -66,6 +66,17 @@ def local_input(path: object) -> None:
         raise UsageError(f"{path}: cannot read this from a URL; copy it to this machine")
 
 
+NO_RUN_NOR_IMAGES = "not a run folder, nor a folder of images"
+
+
+@names_checked()
+def must_exist(path: str | Path, problem: str = "no such file or folder") -> None:
+    """Raise `UsageError` unless a path names something on this machine."""
+    local_input(path)
+    if not Path(path).exists():
+        raise UsageError(f"{path}: {problem}")
+
+
 def printable(path: str) -> str:
     """Return ``path`` with escapes for bytes that are not UTF-8, so that any log or table can hold it."""
     return path if path.isascii() else os.fsencode(path).decode("utf-8", "backslashreplace")

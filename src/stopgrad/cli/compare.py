@@ -5,6 +5,7 @@ from typing import Annotated, Any
 
 import typer
 
+from stopgrad._utils.paths import must_exist
 from stopgrad.cli.options import Data, DataDir, Device
 from stopgrad.cli.output import Json, Quiet, at_work, console, in_words, show, skipped_lines, table
 from stopgrad.diagnostics.diagnosis import COMPARABLE
@@ -27,6 +28,8 @@ def compare(
     quiet: Quiet = False,
 ) -> None:
     """Find out which run is better, without labels. The best comes first."""
+    for path in paths:
+        must_exist(path)
     with at_work(quiet):
         from stopgrad.postmortem.compare import compare as rank
 

@@ -6,6 +6,7 @@ from typing import Annotated, Any
 
 import typer
 
+from stopgrad._utils.paths import must_exist
 from stopgrad.cli.options import Data, DataDir, Device
 from stopgrad.cli.output import Json, Quiet, console, in_words, show, table
 
@@ -51,6 +52,7 @@ def diagnose(
     quiet: Quiet = False,
 ) -> None:
     """Find out what is wrong with vectors, a run or a checkpoint. Also says how to fix it."""
+    must_exist(path)
     from stopgrad._utils.progress import display
     from stopgrad.postmortem.diagnose import diagnose as examine
 

@@ -5,9 +5,11 @@ from typing import Annotated, Any
 
 import typer
 
+from stopgrad._utils.paths import NO_RUN_NOR_IMAGES, must_exist
 from stopgrad.cli.classified import about_table
 from stopgrad.cli.options import PORT, DataSets, Device, Folder, Tile, Without, with_sets
 from stopgrad.cli.output import Json, Quiet, at_work, remarks, show
+from stopgrad.cli.paths import check_paths
 from stopgrad.errors import UsageError
 
 app = typer.Typer()
@@ -84,6 +86,8 @@ def label(
 
     Given a folder of images, it makes an encoder for them meanwhile, and saves that as a run.
     """
+    must_exist(run, NO_RUN_NOR_IMAGES)
+    check_paths(data=data)
     images = with_sets(data, sets, tile)
     shared: dict[str, Any] = {"labels": labels, "device": device, "time": time, "weights": weights}
     shared |= {"classifier": classifier, "accuracy": accuracy}

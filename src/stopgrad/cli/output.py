@@ -64,7 +64,7 @@ def _import_jobs(only: str | None) -> ModuleType:
 
         if only:
             import_module(f"{jobs.__name__}.{only}")
-        for name in () if only else jobs.__all__:
+        for name in () if only else dir(jobs):
             getattr(jobs, name)
     finally:
         gc.enable()

@@ -6,6 +6,7 @@ import typer
 
 from stopgrad.cli.options import Data, DataDir, DataSets, Device, Labels, Run, Tile, with_sets
 from stopgrad.cli.output import Json, Quiet, at_work, percent, show, skipped_lines
+from stopgrad.cli.paths import check_paths
 
 app = typer.Typer()
 
@@ -33,6 +34,7 @@ def probe(
 
     Prints the accuracies of kNN and of linear probes. With --model, RUN is a checkpoint of another library.
     """
+    check_paths(None if model else run, None if data_dir else data)
     with at_work(quiet) as jobs:
         from stopgrad.data.describe import describe
         from stopgrad.report.accuracies import ACCURACIES

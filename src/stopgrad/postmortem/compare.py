@@ -14,7 +14,7 @@ from torch import Tensor, nn
 
 from stopgrad._utils.caller import state_kept
 from stopgrad._utils.extras import require
-from stopgrad._utils.paths import local_input
+from stopgrad._utils.paths import must_exist
 from stopgrad._utils.progress import display, phase
 from stopgrad._utils.resize import Fit
 from stopgrad._utils.results import Result
@@ -135,12 +135,10 @@ def compare(
         >>> best["path"], best["interval"]  # doctest: +SKIP
     """
     for path in paths:
-        local_input(path)
+        must_exist(path)
     places = [Path(path) for path in paths]
     if not places:
         raise UsageError("compare: name at least one run")
-    if missing := [place for place in places if not place.exists()]:
-        raise UsageError(f"{missing[0]}: no such file or folder")
     files = [place for place in places if place.is_file() and not _is_checkpoint(place)]
     if files and len(files) < len(places):
         raise UsageError(

@@ -6,7 +6,7 @@ torch is imported only when vectors have to be measured. Runs are diagnosed with
 import math
 from pathlib import Path
 
-from stopgrad._utils.paths import local_input, local_output
+from stopgrad._utils.paths import local_output, must_exist
 from stopgrad.errors import UsageError
 from stopgrad.postmortem.diagnosed import Diagnosed, DiagnosisResult, Document
 from stopgrad.report.answer import method_name
@@ -53,13 +53,11 @@ def diagnose(
         >>> found = sg.diagnose("runs/first")  # doctest: +SKIP
         >>> found["verdict"], found["cause"], found["fixes"]  # doctest: +SKIP
     """
-    local_input(path)
+    must_exist(path)
     local_output(plot, "--plot")
     place, page = Path(path), None if plot is None else Path(plot)
     if page is not None:
         check_page(page)
-    if not place.exists():
-        raise UsageError(f"{place}: no such file or folder")
     for_a_checkpoint = {"--data": data, "--data-dir": data_dir, "--image-size": image_size}
     for flag, value in for_a_checkpoint.items():
         if model is None and value is not None:

@@ -179,6 +179,7 @@ def restartable() -> bool:
 
 def make_fabric(device: str, precision: str, **processes: Any) -> "Fabric":
     """Create Fabric for a device and a precision ("fp32", "bf16" or "fp16"), by default for one process."""
+    from stopgrad.runs.fabric import Fabric, environments
 
     processes = processes or {"devices": 1, "plugins": environments.LightningEnvironment()}
     # Fabric reports its precision on stderr, where an error message should be the only line

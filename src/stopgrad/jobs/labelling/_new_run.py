@@ -14,7 +14,7 @@ from typing import Any
 from stopgrad import jobs
 from stopgrad._utils.files import write_text
 from stopgrad._utils.locks import file_lock
-from stopgrad._utils.paths import local_input, local_output
+from stopgrad._utils.paths import NO_RUN_NOR_IMAGES, local_output, must_exist
 from stopgrad._utils.progress import phase
 from stopgrad.adaptation.request import Names, settings_for, sources_of
 from stopgrad.config.adapt import AdaptSettings
@@ -49,9 +49,8 @@ def new_run_for(place: str | Path, data: Data, device: str, **adapting: Any) -> 
 
 def _is_folder_of_images(place: str | Path) -> bool:
     """Whether the argument of `label` is not meant as a run; `UsageError` if it cannot be used as either."""
-    local_input(place)
-    if not (path := Path(place)).exists():
-        raise UsageError(f"{place}: not a run folder, nor a folder of images")
+    must_exist(place, NO_RUN_NOR_IMAGES)
+    path = Path(place)
     if (path / REQUEST).exists() and not RunFolder(path).summary.exists():
         raise UsageError(f"{place}: this run is not finished; repeat the stopgrad label that began it")
     RunFolder(path).check_finished()
