@@ -122,6 +122,15 @@ def test_label_only_reads_a_table_of_pixels(prepared_run, scenes):
     )
 
 
+def test_the_page_gives_the_shares_of_each_scene(prepared_run, scenes):
+    shutil.copytree(scenes, "two")
+    Image.open("two/north.tif").rotate(180).save("two/south.tif")
+    page = open_page(prepared_run, table(KINDS), {"name": "two", "tile": SIDE})
+    while page.background._advance():
+        pass
+    assert page.post("shares", json={}).json()["by"] == "scene"
+
+
 def painted(picture):
     """Return the name that the map shows for each tile's corner."""
     names = {}

@@ -388,8 +388,9 @@ def _question(work: Labelling, wanted: Samples) -> tuple[Question, list[str]]:
     if not work.is_complete:
         return Question(None, without), []
     inside = known.take(pool.rows)
-    ways = [*samples_of(work.collection(pool), inside.group_names, inside.batches), ALL]
-    return Question(wanted.by if wanted.by in ways else main_way(ways), without), ways
+    divided = samples_of(work.collection(pool), inside.group_names, inside.batches)
+    ways = [*divided, ALL]
+    return Question(wanted.by if wanted.by in ways else main_way(divided), without), ways
 
 
 def _named(work: Labelling, ids: list[str]) -> list[dict[str, Any]]:

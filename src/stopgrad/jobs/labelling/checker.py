@@ -51,7 +51,7 @@ class Checker:
 
     def drawn(self) -> Ints:
         """Return the rows that the audit has drawn. No class may be suggested for them."""
-        table = (audit := self._record.audit()) and audit.table
+        table = None if (audit := self._record.audit()) is None else audit.table
         return np.empty(0, np.int64) if table is None else table.drawn[table.drawn >= 0]
 
     def figures(self) -> dict[str, Any]:
@@ -92,7 +92,7 @@ class Checker:
                 if audit is not None and not has_enough(known.labels):
                     figures = {"stage": LABELS, "goal": audit.accuracy}
                 elif audit is not None:
-                    checking = forecast and forecast.checking(known.labels, audit)
+                    checking = None if forecast is None else forecast.checking(known.labels, audit)
                     figures = dict(checking.figures()) if checking else _without_fit(self._record, audit)
                 self._last = basis, checking, figures
             return self._last[1:]
