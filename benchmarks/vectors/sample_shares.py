@@ -1,14 +1,15 @@
 """How often the interval of a class's share in a sample holds, and how wide it is, for simulated users.
 
     python -m benchmarks.vectors.sample_shares FOLDER --relight NAME RUN IMAGES
-    python -m benchmarks.vectors.sample_shares FOLDER [--users 200]
+    python -m benchmarks.vectors.sample_shares FOLDER [--teams 20] [--sets NAME...]
 
 FOLDER has NAME.npz for each set, from `stopgrad embed` on IMAGES, which has a subfolder for each class. The
 samples of tissue.npz, nuclei.npz and malaria.npz are the slides and patients in the files' names. Any other
 set is divided into samples with random shares. --relight embeds three of them under other lamps.
 
 The true classes answer. A team has one user of each kind. They share their first chosen images, and the
-samples that they leave without labels. Each has their own random labels, and their own classifier.
+samples that they leave without labels. Each has their own random labels, and their own classifier. --write
+keeps the stored figures of the other sets.
 """
 
 import re
@@ -20,12 +21,13 @@ import torch
 from PIL import Image
 
 import stopgrad as sg
-from benchmarks.harness import machine, markdown, options, save
+from benchmarks.harness import load, machine, markdown, options, save
 from benchmarks.shift.changes import CHANGES
-from stopgrad.classifiers import choice, trust
-from stopgrad.classifiers.held_out import _held_out, space_for
+from stopgrad.classifiers import choice
+from stopgrad.classifiers.classifier import fit_classes
 from stopgrad.classifiers.labels import ASKED, AUDITED, CHOSEN, CONFIRMED, DIRECTED, RANDOM, RESERVED, Labels
-from stopgrad.classifiers.model import Model, lead
+from stopgrad.classifiers.model import lead
+from stopgrad.classifiers.sample import as_drawn_in
 from stopgrad.classifiers.sample_shares import draw_directed, sample_shares
 from stopgrad.classifiers.space import Space
 
@@ -33,18 +35,21 @@ SAMPLES = {"tissue": r"HE-\d+", "nuclei": r"(?<=/)P\d+", "malaria": r"(?<=/)C\d+
 MADE, SIZE, MOST, LAMPS, RELIT = 15, 300, 6000, ("warm", "dark", "pale"), 150
 FIRST, EACH, UNLABELLED, CHECKED = 60, 10, 0.25, 300
 USERS = (
-    "few",
-    "one sample",
-    "examples",
-    "chosen",
-    "random",
-    "10 in each",
-    "directed",
-    "audit",
-    "in bulk",
-    "saved",
-)
-KINDS = ("all", "no label", "unusual share", "own lamp", "own lamp, no label", "without a class", "folder")
+    "few", "one sample", "examples", "chosen", "random", "10 in each", "directed", "watching", "audit",
+    "in bulk", "saved",
+)  # fmt: skip
+KINDS = ("all", "common class", "no label", "unusual share", "own lamp", "own lamp, no label")
+WIDTHS = ("width", "labels alone", "common class, width", "common class, labels alone")
+OTHER_WIDTHS = ("width, no label", "width, saved", "widest, 10 in each", "widest, directed")
+TABLES = {
+    "Coverage in %, by the kind of sample": (*KINDS, "without a class", "folder"),
+    "Coverage in %, by the kind of user": USERS,
+    "Mean width in points, with 10 random labels in each sample": WIDTHS,
+    "Other mean widths in points": OTHER_WIDTHS,
+    "Mean absolute error in points, of the share and of the table's counts": ("error", "error of counts"),
+}
+COMMON, UNUSUAL = 0.05, 0.2
+"""The least share of a common class, and the least distance of an unusual share from the samples' mean."""
 
 
 def divided(name, ids):
@@ -99,28 +104,40 @@ class Study:
         """Return the true classes of the images that were ``asked`` for, or are ``given``."""
         return Labels(self.classes, np.where((asked != "") | given, self.truth, -1), asked.copy())
 
-    def fitted(self, space, labels):
+    def fitted(self, labels):
         """Return the held-out scores, those of all images, and the unfamiliar images."""
-        held = _held_out(space, labels, np.ones(self.size, bool), None, None)
-        model = Model.of(space, held.solution, self.classes, [1, 0], tested=0)
-        outputs, scores = model.predict_with_scores(space.vectors)
-        return held, scores.numpy(), outputs["unfamiliar"].numpy()
+        fit = fit_classes(self.space, labels)
+        outputs, scores = fit.model.predict_with_scores(self.space.vectors)
+        return fit.held, scores.numpy(), outputs["unfamiliar"].numpy()
+
+    def directed(self, asked, lots, rounds, count, narrowed=0.0):
+        """Add draws to ``asked``, until the widest interval has ``narrowed`` to a part of the first."""
+        has_open, widest = np.bincount(self.samples, lots >= RESERVED) > 0, []
+        for number in range(rounds + 1):
+            fitted = self.fitted(labels := self.labels(asked))
+            found = sample_shares(labels, *fitted, self.samples, np.ones(len(self.classes), bool))
+            widest.append((found.high - found.low)[has_open].max())
+            if number == rounds or widest[-1] < narrowed * widest[0]:
+                break
+            asked[draw_directed(labels, lots, self.samples, found, count)] = DIRECTED
+        return labels, *fitted
 
     def team(self, seed):
-        """Yield the kind of each user who fits a classifier, their labels, and what is `fitted` to these."""
-        random, every = np.random.default_rng(seed), np.ones(len(self.classes), bool)
+        """Yield the kind of each user who fits a classifier, their lots and labels, and what is `fitted`."""
+        random = np.random.default_rng(seed)
         left_out = random.permutation(len(self.counts))[: round(UNLABELLED * len(self.counts))]
         lots, is_open = random.random(self.size), ~np.isin(self.samples, left_out)
         first = np.full(self.size, "", np.array(ASKED).dtype)
         for _ in range(2):
             first[choice.choose(self.space, self.labels(first), lots * is_open, FIRST // 2)] = CHOSEN
-        space = space_for(self.space, self.labels(first))
-        scores = self.fitted(space, self.labels(first))[1]
-        free = np.flatnonzero(is_open & (lots >= RESERVED) & (first == ""))
-        by_lead = free[np.argsort(lead(torch.from_numpy(scores)).numpy()[free])]
+        scores = self.fitted(self.labels(first))[1]
+        reserved, by_lead = lots < RESERVED, lead(torch.from_numpy(scores)).argsort().numpy()
+        free = is_open & ~reserved & (first == "")
+        by_lead = by_lead[free[by_lead]]
         for user in USERS[:-1]:
             asked, given = first.copy(), np.zeros(self.size, bool)
-            waiting = random.permutation(np.flatnonzero(is_open & (lots < RESERVED)))
+            lots = random.uniform(*np.where(reserved, [[0], [RESERVED]], [[RESERVED], [1]]))
+            by_lot = np.argsort(lots)
             if user == "examples":  # as many of each class, and none of the hardest third
                 asked[:], easy = "", random.permutation(by_lead[len(by_lead) // 3 :])
                 for number in range(len(self.classes)):
@@ -132,22 +149,23 @@ class Study:
                 own = np.flatnonzero(self.samples == random.choice(np.flatnonzero(mixed)))
                 asked[random.permutation(own)[:FIRST]] = CHOSEN
             elif user != "chosen":
-                asked[waiting[:40]] = RANDOM
+                asked[by_lot[(is_open & reserved)[by_lot]][:40]] = RANDOM
             if user == "10 in each":
                 for number in np.unique(self.samples[free]):
-                    asked[random.permutation(free[self.samples[free] == number])[:EACH]] = DIRECTED
-            for _ in range(2 * (user == "directed")):
-                labels, count = self.labels(asked), EACH * (len(self.counts) - len(left_out)) // 2
-                found = sample_shares(labels, *self.fitted(space, labels), self.samples, every)
-                asked[draw_directed(labels, lots * is_open, self.samples, found, count)] = DIRECTED
+                    asked[by_lot[(free & (self.samples == number))[by_lot]][:EACH]] = DIRECTED
             if user == "audit":
                 asked[by_lead[:CHECKED]] = CHOSEN
                 asked[random.choice(np.flatnonzero(asked == ""), 100, replace=False)] = AUDITED
             if user == "in bulk":  # the wrong ones are passed over
                 shown = random.choice(by_lead[len(by_lead) // 4 :], CHECKED, replace=False)
                 asked[shown[scores[shown].argmax(1) == self.truth[shown]]] = CONFIRMED
-            labels = self.labels(asked, given)
-            yield user, labels, *self.fitted(space, labels)
+            if user == "directed":  # as many labels as 10 in each
+                count = EACH * (len(self.counts) - len(left_out)) // 2
+                yield user, lots, *self.directed(asked, lots * is_open, 2, count)
+            elif user == "watching":
+                yield user, lots, *self.directed(asked, lots * is_open, 3, 20, narrowed=0.8)
+            else:
+                yield user, lots, (labels := self.labels(asked, given)), *self.fitted(labels)
 
     def saved(self, seed):
         """Return a classifier of half of the samples, and the other samples."""
@@ -157,9 +175,10 @@ class Study:
         y = np.where(np.arange(len(rows)) < 100, self.truth[rows], -1)
         return sg.Classifier().fit(self.vectors[rows], y), np.sort(new)
 
-    def judged(self, user, labels, *fitted):
+    def judged(self, user, lots, given, *fitted):
         """Return whether each interval holds, by the `KINDS` of samples, and the widths."""
         every, scores = np.ones(len(self.classes), bool), fitted[1]
+        labels, folder = as_drawn_in(self.samples, given, lots), 0 * self.samples
         found = sample_shares(labels, *fitted, self.samples, every)
         figures = self.by_kind(user, found.low, found.high, np.bincount(self.samples, labels.known) == 0)
         counted_as = np.zeros_like(self.counts)
@@ -168,21 +187,22 @@ class Study:
         if user == "random":
             figures["error"] = np.abs(found.value - self.counts / sizes).ravel()
             figures["error of counts"] = (np.abs(counted_as - self.counts) / sizes).ravel()
-        if user in ("few", "examples", "chosen", "random"):
-            whole = sample_shares(labels, *fitted, 0 * self.samples, every)
-            figures["folder"] = holds(whole.low, whole.high, self.counts.sum(0, keepdims=True)).ravel()
-        if user == "random" and len(every) > 2:
-            counted = np.arange(len(every)) != np.flatnonzero(labels.blind)[0] % len(every)
+        whole = sample_shares(as_drawn_in(folder, given, lots), *fitted, folder, every)
+        figures["folder"] = holds(whole.low, whole.high, self.counts.sum(0, keepdims=True)).ravel()
+        if len(every) > 2:
+            counted = np.arange(len(every)) != np.flatnonzero(labels.known).sum() % len(every)
             rest = sample_shares(labels, *fitted, self.samples, counted)
-            figures["without a class"] = holds(rest.low, rest.high, self.counts * counted)[:, counted].ravel()
+            figures["without a class"] = holds(rest.low, rest.high, self.counts * counted)[rest.low >= 0]
         drawn = np.bincount(self.samples, labels.blind)
         if user in ("10 in each", "directed"):
             figures[f"widest, {user}"] = [(found.high - found.low)[drawn > 0].max()]
         if user == "10 in each":
-            answers = [self.truth[labels.blind & (self.samples == one)] for one in np.flatnonzero(drawn)]
-            hits = [(hit, len(own)) for own in answers for hit in np.bincount(own, minlength=len(every))]
-            figures["width"] = (found.high - found.low)[drawn > 0].ravel()
-            figures["labels alone"] = [one.high - one.low for one in (trust.proportion(*hit) for hit in hits)]
+            hits = np.zeros_like(self.counts)
+            np.add.at(hits, (self.samples, self.truth), labels.blind)
+            widths = np.stack([found.high - found.low, wilson_width(hits, drawn[:, None].clip(min=1))])
+            asked = (drawn > 0)[:, None].repeat(len(every), 1)
+            common = asked & (self.counts / sizes >= COMMON)
+            figures |= zip(WIDTHS, [*widths[:, asked], *widths[:, common]], strict=True)
         return figures
 
     def judged_saved(self, classifier, new):
@@ -197,47 +217,35 @@ class Study:
         """Sort the intervals (G, T) by the kinds of their samples. NaN stands for none."""
         shares = self.counts / self.counts.sum(1, keepdims=True)
         relit, no_label = np.isin(np.arange(len(shares)), self.relit)[:, None], no_label[:, None]
-        kinds = (True, no_label, np.abs(shares - shares.mean(0)) > 0.2, relit, relit & no_label)
+        unusual = np.abs(shares - shares.mean(0)) > UNUSUAL
+        kinds = (True, shares >= COMMON, no_label, unusual, relit, relit & no_label)
         right, given = holds(low, high, self.counts), np.isfinite(low)
-        figures = {name: right[given & kind] for name, kind in zip(KINDS, kinds, strict=False)}
+        figures = {name: right[given & kind] for name, kind in zip(KINDS, kinds, strict=True)}
         width = "width, saved" if user == "saved" else "width, no label" if user == "random" else ""
         return figures | {user: right[given], width: (high - low)[given & no_label]}
 
 
 def holds(low, high, counts):
     shares = counts / np.maximum(counts.sum(1, keepdims=True), 1)
-    return (low <= shares + 1e-9) & (shares <= high + 1e-9) | np.isnan(low)
+    return (low <= shares + 1e-9) & (shares <= high + 1e-9)
 
 
-def mean(users, key):
-    values = np.concatenate([[], *(user.get(key, []) for user in users)])
-    return 100 * values.mean() if len(values) else np.nan
+def wilson_width(hits, count, z=1.96):
+    return 2 * z * np.sqrt(hits * (count - hits) / count + z**2 / 4) / (count + z**2)
 
 
-WIDTHS = (
-    "width",
-    "labels alone",
-    "width, no label",
-    "width, saved",
-    "widest, 10 in each",
-    "widest, directed",
-)
-TABLES = {
-    "Coverage in %, by the kind of sample": KINDS,
-    "Coverage in %, by the kind of user": USERS,
-    "Mean width in points. The first two columns are for 10 random labels in each sample": WIDTHS,
-    "Mean absolute error in points, of the share and of the table's plain counts": (
-        "error",
-        "error of counts",
-    ),
-}
+def means(users):
+    """Return each figure's mean in %, over all intervals of all users."""
+    values = {key: [user[key] for user in users if key in user] for keys in TABLES.values() for key in keys}
+    return {key: 100 * np.concatenate(parts).mean() for key, parts in values.items() if sum(map(len, parts))}
 
 
 def tables(sets):
     def row(name, keys):
-        return [name, *(f"{mean(sets[name], key):.1f}".replace("nan", "-") for key in keys)]
+        return [name, *(f"{sets[name][key]:.1f}" if key in sets[name] else "-" for key in keys)]
 
-    return "\n".join(
+    sizes = [[name, *(one[key] for key in ("images", "samples", "users"))] for name, one in sets.items()]
+    return f"{markdown([['set', 'images', 'samples', 'users'], *sizes])}\n" + "\n".join(
         f"{title}:\n\n{markdown([['set', *keys], *(row(name, keys) for name in sets)])}"
         for title, keys in TABLES.items()
     )
@@ -246,24 +254,24 @@ def tables(sets):
 def main():
     parser = options(__doc__)
     parser.add_argument("folder", type=Path)
-    parser.add_argument("--users", type=int, default=200)
+    parser.add_argument("--teams", type=int, default=20)
+    parser.add_argument("--sets", nargs="+", metavar="NAME", help="default: all in the folder")
     parser.add_argument("--relight", nargs=3, metavar=("NAME", "RUN", "IMAGES"))
     arguments = parser.parse_args()
     if arguments.relight:
         relight(arguments.folder, *arguments.relight)
         return
-    sets = {}
-    for path in sorted(arguments.folder.glob("*.npz")):
-        study, teams = Study(path), range(arguments.users // len(USERS))
+    sets, teams = {}, range(arguments.teams)
+    for name in arguments.sets or sorted(path.stem for path in arguments.folder.glob("*.npz")):
+        study = Study(arguments.folder / f"{name}.npz")
         users = [study.judged(*user) for seed in teams for user in study.team(seed)]
         users += [study.judged_saved(*study.saved(seed)) for seed in teams]
-        sets[f"{path.stem} ({len(study.counts)} samples)"] = users
-    page = (
-        f"# Shares in each sample\n\n{machine('scipy')}\n\n{arguments.users} users a set.\n\n{tables(sets)}"
-    )
-    print(page)
+        sets[name] = {"images": study.size, "samples": len(study.counts), "users": len(users), **means(users)}
     if arguments.write:
-        save("sample_shares", page)
+        sets = load("sample_shares") | sets
+    print(page := f"# Shares in each sample\n\n{machine('scipy')}\n\n{tables(sets)}")
+    if arguments.write:
+        save("sample_shares", page, sets)
 
 
 if __name__ == "__main__":

@@ -53,7 +53,8 @@ def test_counts_have_shares_and_draws_go_to_the_slide_without_labels(prepared):
     asked = sg.suggest(run, 0, "l.csv", directed=4)
     assert [name[:5] for name in asked.directed] == ["HE-03"] * 4
     answer("l.csv")
-    assert sg.classify(run).shares["subfolder"]["HE-03"]["random"] == 4
+    shares = sg.classify(run).shares
+    assert shares["subfolder"]["HE-03"]["random"] == 4 > shares["all"][""]["random"]
     with pytest.raises(UsageError, match="no class 'glass'; choose from"):
         sg.classify(run, without="glass")
     with pytest.raises(UsageError, match="--by scene: these images have no such samples"):

@@ -92,7 +92,8 @@ class _FewLabels:
         space = Space(torch.tensor(vectors))
         if samples is not None:
             numbers = _sample_numbers(X, samples)[1]
-            found = _shares(space, labels, numbers, np.ones(len(labels.classes), bool))
+            labels = replace(labels, asked=np.full(len(lots), RANDOM))  # y does not tell the earlier draws
+            found = _shares(space, labels, numbers, labels.classes, ())
             return draw_directed(labels, lots, numbers, found, count)
         if audit is not None and has_enough(labels):
             return _checking(fit_classes(space, labels).model, space.vectors, labels, audit).ask(
@@ -299,8 +300,9 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
         vectors = torch.tensor(check_array(_detached(X), dtype=np.float32, order="C"))
         known, given = self._labelled(_in_order(X, y=y)[0], len(vectors))
         classes, labels = _labels(X, known, given, _asked(_drawn(X, random), _lots(len(vectors))), None)
-        counted = counted_classes(classes.tolist(), without)
-        return _shares(Space(vectors), labels, numbers, counted).named(labels, numbers, names)
+        return _shares(Space(vectors), labels, numbers, classes.tolist(), without).named(
+            labels, numbers, names
+        )
 
     @state_kept()
     def align(self, X: ArrayLike) -> Self:
@@ -506,8 +508,16 @@ def _sample_numbers(X: Any, samples: ArrayLike) -> tuple[list[str], Ints]:
     return names.tolist(), numbers
 
 
-def _shares(space: Space, labels: Labels, samples: Ints, counted: Mask) -> SampleShares:
-    fit = fit_classes(space, labels)
+def _shares(
+    space: Space,
+    labels: Labels,
+    samples: Ints,
+    classes: Sequence[Hashable],
+    without: str | Sequence[Hashable],
+) -> SampleShares:
+    if len(classes) < 2:
+        raise UsageError("y: shares need labels of more than one class")
+    counted, fit = counted_classes(classes, without), fit_classes(space, labels)
     outputs, scores = fit.model.predict_with_scores(space.vectors)
     return sample_shares(labels, fit.held, scores.numpy(), outputs["unfamiliar"].numpy(), samples, counted)
 

@@ -5,12 +5,23 @@ random places in this order. They open gaps in the sample, and once these are la
 So do labels that were confirmed in bulk: their images are asked for again, without showing a class.
 """
 
+from dataclasses import replace
 from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
-from stopgrad.classifiers.labels import CONFIRMED, GIVEN, RANDOM, RESERVED, Labels, Mask
+from stopgrad.classifiers.labels import (
+    CHOSEN,
+    CONFIRMED,
+    DIRECTED,
+    GIVEN,
+    RANDOM,
+    RESERVED,
+    Ints,
+    Labels,
+    Mask,
+)
 from stopgrad.evaluation.intervals import Interval
 
 GAPS = 0.1
@@ -61,6 +72,27 @@ class RandomSample(NamedTuple):
 def undrawn(labels: Labels) -> Mask:
     """Return the images (N,) that the sample asks for when their turn comes."""
     return labels.open | labels.labelled_as(CONFIRMED)
+
+
+def as_drawn_in(samples: Ints, labels: Labels, lots: NDArray[np.float64]) -> Labels:
+    """Return the labels with those draws marked as chosen that do not stand for their one of the ``samples``.
+
+    Draws take the lowest lots, so they stand for a sample as far as they leave few gaps in its order. Draws
+    from some patients leave gaps in a whole clinic, and so do those from before more patients were added.
+    """
+    asked, is_reserved = labels.asked.copy(), lots < RESERVED
+    for kind, gaps in ((RANDOM, undrawn(labels) & is_reserved), (DIRECTED, labels.open & ~is_reserved)):
+        drawn = labels.labelled_as(kind)
+        if not drawn.any() or (kind == RANDOM and not is_reserved[drawn].all()):  # the user's own sample
+            continue
+        rows = np.flatnonzero(drawn | gaps)
+        rows = rows[np.lexsort((lots[rows], samples[rows]))]
+        own, missing = samples[rows], np.append(0, gaps[rows].cumsum())
+        first = np.searchsorted(own, own)
+        size, longest = np.arange(len(rows)) + 1 - first, np.zeros(samples.max() + 1, int)
+        np.maximum.at(longest, own, size * (missing[1:] - missing[first] <= GAPS * size))
+        asked[rows[drawn[rows] & (size > longest[own])]] = CHOSEN
+    return replace(labels, asked=asked)
 
 
 def _still_due(random: Mask, eligible: Mask, later: Mask | None) -> int:

@@ -9,7 +9,7 @@ import torch
 
 from stopgrad.classifiers.calibration import probabilities
 from stopgrad.classifiers.labels import Ints, Labels
-from stopgrad.classifiers.sample import RandomSample
+from stopgrad.classifiers.sample import RandomSample, as_drawn_in
 from stopgrad.classifiers.sample_shares import (
     SampleShares,
     Share,
@@ -41,11 +41,12 @@ def add_shares(
         if without:
             raise UsageError("--without: is for classes, but these are measurements")
         return
-    labels = known.labels if known else replace(Labels.of({}, len(embedded.ids)), classes=tuple(classes))
-    ways = samples_of(embedded, known and known.group_names, predictions.columns.get("batch"))
+    no_labels = replace(Labels.of({}, len(embedded.ids)), classes=tuple(classes))
+    ways = samples_of(embedded, known.group_names if known else None, predictions.columns.get("batch"))
     for way, parts in {ALL: [""] * len(embedded.ids), **ways}.items():
         names, samples = np.unique(parts, return_inverse=True)
         if however_many or without or len(classes) <= min(UNASKED / len(names), CELLS / len(samples)):
+            labels = as_drawn_in(samples, known.labels, known.lots) if known else no_labels
             found = estimated(predictions, labels, samples, without)
             shares[way] = found.named(labels, samples, names.tolist())
         if known is not None and way != ALL and not predictions.figures["new_samples"]:

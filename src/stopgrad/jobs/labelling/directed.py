@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
+from stopgrad.classifiers.sample import as_drawn_in
 from stopgrad.classifiers.sample_shares import draw_directed
 from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying.shares import estimated
@@ -27,6 +28,7 @@ def next_directed(
     if (by := by or main_way(ways)) not in ways:
         raise UsageError(f"--by {by}: these images have no such samples; choose from {', '.join(ways)}")
     names, samples = np.unique(ways[by], return_inverse=True)
-    shares = estimated(predictions, known.labels, samples, without)
-    rows = draw_directed(known.labels, known.lots, samples, shares, count)
-    return embedded.rows[rows].tolist(), {by: shares.named(known.labels, samples, names.tolist())}
+    labels = as_drawn_in(samples, known.labels, known.lots)
+    shares = estimated(predictions, labels, samples, without)
+    rows = draw_directed(labels, known.lots, samples, shares, count)
+    return embedded.rows[rows].tolist(), {by: shares.named(labels, samples, names.tolist())}
