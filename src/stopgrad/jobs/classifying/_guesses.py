@@ -1,7 +1,4 @@
-"""Notice that two classes are confused because the encoder ignores what tells them apart.
-
-`classify` changes no encoder, so it names the command that does.
-"""
+"""Notice where a run's guesses hide what matters: a trimmed border, or an ignored flip or turn."""
 
 from contextlib import suppress
 
@@ -9,18 +6,41 @@ import numpy as np
 
 from stopgrad._utils.shell import quote
 from stopgrad.adaptation.guesses import BORDERS, FEWEST, LabelledPart
-from stopgrad.adaptation.readapt import wrong_guesses
+from stopgrad.adaptation.readapt import given_to, wrong_guesses
 from stopgrad.classifiers.labels import RANDOM
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying._classification import Classification
+from stopgrad.jobs.fitting import Predictions
+from stopgrad.jobs.images import EmbeddedImages
 
 CONFUSED = 0.2
 """Share of the labels of two classes that are taken for each other before the guesses are tested."""
+CUT_OFF = "cut off"
+"""A value of the column ``flag``."""
+
+
+def flag_cut_off(embedded: EmbeddedImages, predictions: Predictions) -> None:
+    """Give such images the confidence of guessing, unless they have a label or the user chose the border."""
+    names, loaded = embedded.counts["content_in_border"], embedded.source.loaded
+    if names and any(loaded.embedder.resize.trim) and "trim" in given_to(loaded):
+        names = []
+    columns, classes = predictions.columns, predictions.model.classes
+    rows = [row for row in (embedded.row_of[name] for name in names) if columns["label"][row] is None]
+    for row in rows:
+        columns["flag"][row] = CUT_OFF
+        if classes:
+            columns["confidence"][row] = round(1 / len(classes), 4)
+        else:
+            columns["low"][row] = columns["high"][row] = None
+    predictions.figures["cut_off"] = len(rows)
 
 
 def note_wrong_guesses(result: Classification) -> None:
-    """Test the guessed flips and turns on the two classes that are most often confused, if that is often."""
+    """Test the guessed flips and turns on the two classes that are most often confused, if that is often.
+
+    `classify` changes no encoder, so it names the command that does.
+    """
     known, source, figures = result.known, result.embedded.source, result.predictions.figures
     if known is None or not source.own or not (confusions := figures.get("confusions")):
         return

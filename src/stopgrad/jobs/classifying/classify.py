@@ -10,9 +10,8 @@ from stopgrad._utils.progress import display
 from stopgrad.data.settings import NONE
 from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying._batches import compare_batches
-from stopgrad.jobs.classifying._cut_off import flag_cut_off
 from stopgrad.jobs.classifying._from_labels import from_classifier, from_labels, keep
-from stopgrad.jobs.classifying._guesses import note_wrong_guesses
+from stopgrad.jobs.classifying._guesses import flag_cut_off, note_wrong_guesses
 from stopgrad.jobs.classifying._outputs import OutputFiles
 from stopgrad.jobs.classifying.classified import Classified
 from stopgrad.jobs.classifying.shares import add_shares
