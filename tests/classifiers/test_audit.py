@@ -6,11 +6,16 @@ from itertools import permutations
 
 import numpy as np
 import pytest
+import torch
+from sklearn.datasets import load_digits
 
 import stopgrad as sg
-from stopgrad.classifiers.audit import RISK, Draws, FixedTable
+from stopgrad.classifiers.audit import RISK, AuditSample, FixedTable
+from stopgrad.classifiers.calibration import after_checks, checked_share
 from stopgrad.classifiers.checking import AUDIT, CHECK, DONE, Checking
+from stopgrad.classifiers.classifier import fit_classes
 from stopgrad.classifiers.labels import CHOSEN, CONFIRMED, SKIPPED, Labels
+from stopgrad.classifiers.space import Space
 
 CLASSES = ("a", "b", "c")
 
@@ -43,7 +48,7 @@ def test_the_evidence_against_the_truth_has_a_mean_of_at_most_one(errors):
     count, drawn, evidence = 7, 3, []
     for order in permutations(range(count), drawn):
         wrong = np.array(order) < errors
-        draws = Draws(
+        draws = AuditSample(
             count - np.arange(drawn), wrong[::-1].cumsum()[::-1], wrong, np.ones(count - drawn, bool)
         )
         evidence.append(np.exp(draws.evidence(errors - wrong.sum())))
@@ -206,3 +211,35 @@ def test_the_estimator_goes_from_no_label_to_a_statement():
 def test_an_accuracy_that_cannot_be_meant_is_refused(accuracy):
     with pytest.raises(ValueError, match="such as 99"):
         sg.Audit(accuracy)
+
+
+def test_random_labels_take_no_share_of_the_errors_and_hard_cases_do():
+    confidence = torch.from_numpy(np.random.default_rng(0).beta(4, 0.4, 5000))
+    assert checked_share(confidence[:1000], confidence[1000:]) == 0
+    assert checked_share(torch.full((1000,), 0.5), torch.ones(4000)) == pytest.approx(0.9, abs=0.01)
+    assert checked_share(confidence, confidence[:0]) == 0
+
+
+def test_checks_keep_the_order_of_the_images_and_lower_no_confidence():
+    confidence = torch.linspace(0.2, 1, 50)
+    raised = after_checks(confidence, 0.7)
+    assert torch.equal(after_checks(confidence, 0), confidence)
+    assert (raised >= confidence).all()
+    assert (raised.diff() >= 0).all()
+    assert raised[-5] > confidence[-5]
+
+
+def test_the_confidences_expect_the_errors_that_are_left_after_the_hard_cases():
+    vectors, truth = load_digits(return_X_y=True)
+    space = Space(torch.tensor(vectors, dtype=torch.float32))
+    expected = wrong = 0
+    for seed in range(3):
+        labels = Labels(tuple("0123456789"), np.full(len(truth), -1), np.full(len(truth), ""))
+        rows = np.random.default_rng(seed).choice(len(truth), 50, replace=False)
+        for _ in range(4):
+            labels = answered(labels, rows, truth)
+            work = Checking.of_fit(fit_classes(space, labels), space.vectors, labels, sg.Audit(99))
+            rows = work.likeliest_errors(40)
+        expected += work.chance_wrong.sum()
+        wrong += (work.delivered != truth).sum()
+    assert 0.7 < expected / wrong < 1.5

@@ -37,7 +37,7 @@ EVERY = np.iinfo(np.int64).max
 """The turns of an image that can still be drawn."""
 
 
-class Draws(NamedTuple):
+class AuditSample(NamedTuple):
     """What the draws of an audit have shown.
 
     Attributes:
@@ -148,7 +148,7 @@ class FixedTable:
         rows = self.drawn[self.drawn >= 0]
         return rows[labels.open[rows]]
 
-    def draws(self, labels: Labels) -> Draws:
+    def draws(self, labels: Labels) -> AuditSample:
         """Compare the fixed classes with the labels, up to the last draw that has an answer.
 
         A class that was shown and confirmed is no answer.
@@ -161,7 +161,7 @@ class FixedTable:
         last_turns = np.sort(self.turns[is_error])
         found = len(last_turns) - np.searchsorted(last_turns, np.arange(count), side="right")
         covered = ~labels.known & (fixed >= 0) & (self.turns >= max(count, 1))
-        return Draws(self.pool[:count], found, wrong, covered)
+        return AuditSample(self.pool[:count], found, wrong, covered)
 
     def most_errors(self, labels: Labels) -> int:
         """Return the upper bound for the number of wrong classes in the `delivered` table."""

@@ -3,6 +3,8 @@
 Shapes: N images, L held-out labels, T classes.
 """
 
+import math
+
 import numpy as np
 import torch
 from numpy.typing import NDArray
@@ -16,6 +18,8 @@ LEAST_SLOPE = 0.1
 """Keeps the order of the images, even if the labels show no skill."""
 TYPICAL_LEAD = 0.02
 """Chosen images are typical ones. They are right as often as other images whose lead is so much larger."""
+USUAL_CHECKS, STEEPER = 0.05, 1.1
+"""The `checked_share` that the first chosen labels have, and by how much all of it raises the log-odds."""
 
 
 def usual_prior(classes: int, unnamed: float = 0) -> tuple[float, float]:
@@ -81,6 +85,30 @@ def shrunk(curve: Tensor, hits: float, count: float, guessing: float) -> Tensor:
     log_likelihoods = hits * np.log(accuracies) + (count - hits) * np.log1p(-accuracies)
     skill = float(expit(logsumexp(log_likelihoods) - np.log(len(accuracies)) - log_likelihoods[0]))
     return skill * curve + (1 - skill) * curve.new_tensor([LEAST_SLOPE, logit(guessing)])
+
+
+def checked_share(labelled: Tensor, others: Tensor) -> float:
+    """Return the share of a folder's likely errors that have a label, beyond what random labels would take.
+
+    The arguments are the confidences in the ``labelled`` images (L,) when held out, and in the ``others``.
+    """
+    if not len(others):
+        return 0
+    found, part = float((1 - labelled).sum()), len(labelled) / (len(labelled) + len(others))
+    expected = max(found + float((1 - others).sum()), 1e-9)
+    by_chance = part * expected + 2 * math.sqrt(part * (1 - part) * expected)
+    return max(0, (found - by_chance) / ((1 - part) * expected) - USUAL_CHECKS)
+
+
+def after_checks(confidence: Tensor, checked: float) -> Tensor:
+    """Raise the confidence (N,) in the images that are left once the share ``checked`` of errors is found.
+
+    The curve comes from the labels, which are then the hard cases. The other images were never in doubt under
+    any of the earlier fits, and are right more often than a hard case with the same lead.
+    """
+    if not checked:
+        return confidence
+    return confidence.maximum(torch.sigmoid((1 + STEEPER * checked) * confidence.logit()))
 
 
 def probabilities(scores: Tensor, confidence: Tensor) -> Tensor:

@@ -15,9 +15,11 @@ from typing import TypedDict
 import numpy as np
 from numpy.typing import NDArray
 from scipy.special import rel_entr, softmax
+from torch import Tensor
 
-from stopgrad.classifiers.audit import RISK, Audit, Draws, FixedTable
+from stopgrad.classifiers.audit import RISK, Audit, AuditSample, FixedTable
 from stopgrad.classifiers.choice import BEFORE_RANDOM
+from stopgrad.classifiers.classifier import Fit
 from stopgrad.classifiers.labels import Ints, Labels
 
 Floats = NDArray[np.float64]
@@ -70,6 +72,13 @@ class Checking:
     def of(cls, labels: Labels, predicted: Ints, confidence: Floats, audit: Audit) -> "Checking":
         """Return the work that an audit still needs."""
         return cls(labels, predicted, confidence, audit.accuracy, audit.table)
+
+    @classmethod
+    def of_fit(cls, fit: Fit, vectors: Tensor, labels: Labels, audit: Audit) -> "Checking":
+        """Do `of` with the classes and confidences that a fit gives its own vectors (N, D)."""
+        outputs, scores = fit.model.predict_with_scores(vectors)
+        confidence = fit.table_confidence(scores, outputs["unfamiliar"])
+        return cls.of(labels, outputs["class"].numpy(), confidence.double().numpy(), audit)
 
     def ask(self, count: int, audit: Audit) -> tuple[Ints, TableFigures]:
         """Return up to ``count`` rows to look at next, and the figures. Any draws are added to ``audit``."""
@@ -138,7 +147,7 @@ class Checking:
         return math.floor((1 - self.goal) * len(self.predicted) + 1e-9)
 
     @cached_property
-    def _draws(self) -> Draws | None:
+    def _draws(self) -> AuditSample | None:
         return None if self.audit is None else self.audit.draws(self.labels)
 
     @cached_property
@@ -193,7 +202,7 @@ class Checking:
         return checks + int((uncovered & is_open).sum()), math.ceil(sizes[checks])
 
 
-def _correction(draws: Draws, expected: float) -> float:
+def _correction(draws: AuditSample, expected: float) -> float:
     """Return the factor by which the draws correct the ``expected`` errors: its mean under a gamma prior."""
     factors = np.geomspace(0.02, 50, 100)
     chances = np.stack([draws.chances(factor * expected) for factor in factors]).clip(min=1e-12)

@@ -13,6 +13,8 @@ from torch import Tensor
 from stopgrad.classifiers._group_weights import group_weights, weighted_mean
 from stopgrad.classifiers.calibration import (
     TYPICAL_LEAD,
+    after_checks,
+    checked_share,
     fit_curve,
     guessing_prior,
     shrunk,
@@ -22,6 +24,7 @@ from stopgrad.classifiers.calibration import (
 from stopgrad.classifiers.held_out import HeldOut, Stretched, hold_out
 from stopgrad.classifiers.labels import CHOSEN, GIVEN, Ints, Labels, Mask
 from stopgrad.classifiers.model import Model, chance_of, lead
+from stopgrad.classifiers.shift import halved
 from stopgrad.classifiers.space import Space
 from stopgrad.classifiers.trust import FEWEST, ByGroups, image_weight
 
@@ -31,6 +34,8 @@ WRONG = 0.9
 """The confidence in another class above which a label is doubtful."""
 FEWEST_WITNESSES = 5
 """Labels that a class needs before one is doubted. Chosen images differ from each other on purpose."""
+MOSTLY_HARD = 0.1
+"""The `checked_share` from which an unfamiliar image of the folder keeps its confidence."""
 
 
 class Fit(NamedTuple):
@@ -51,6 +56,8 @@ class Fit(NamedTuple):
     is_calibrated: bool
     """False if the encoder has learned nearly all labels for good, or if copies connect most groups. The
     confidence is then kept low."""
+    held_out_confidence: Tensor
+    """(L,), in the classes ``left_out``."""
     held: HeldOut
     groups: Tensor | None = None
     """(N,), see `joined_groups`."""
@@ -68,6 +75,18 @@ class Fit(NamedTuple):
         groups = self.by_groups.groups
         beside_a_label = torch.isin(groups, groups[torch.from_numpy(self.left_out >= 0)])
         return chance_of(leads, self.curve_within, len(self.model.classes)).where(beside_a_label, apart)
+
+    def table_confidence(self, scores: Tensor, unfamiliar: Tensor) -> Tensor:
+        """Return the `confidence` for scores (N, T), given which of these images the user has not checked.
+
+        That of the ``unfamiliar`` (N,) ones is `halved`, until the labels are mostly hard cases. Then those
+        that lie far from all labels are the easy ones.
+        """
+        confidence = self.confidence(lead(scores))
+        checked = checked_share(self.held_out_confidence, confidence[torch.from_numpy(self.left_out < 0)])
+        confidence = after_checks(confidence, checked)
+        cautious = halved(confidence, unfamiliar, len(self.model.classes))
+        return cautious.lerp(confidence, min(1, checked / MOSTLY_HARD))
 
 
 def fit_classes(
@@ -105,6 +124,7 @@ def fit_from(labels: Labels, held: HeldOut) -> Fit:
         by_groups=_by_groups(labels, held),
         curve_within=within,
         is_calibrated=_can_calibrate(fair),
+        held_out_confidence=chance_of(lead(held.scores), within, len(labels.classes)),
         held=held,
         groups=held.groups,
     )

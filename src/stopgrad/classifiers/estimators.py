@@ -28,7 +28,7 @@ from stopgrad.classifiers.audit import Audit
 from stopgrad.classifiers.batches import BatchFigures, Examples, batch_figures
 from stopgrad.classifiers.calibration import probabilities
 from stopgrad.classifiers.checking import Checking, has_enough
-from stopgrad.classifiers.classifier import fit_classes
+from stopgrad.classifiers.classifier import Fit, fit_classes
 from stopgrad.classifiers.earlier import added_to, examples_in, group_hashes, undisclosed
 from stopgrad.classifiers.labels import CHOSEN, GIVEN, RANDOM, RESERVED, Ints, Labels, Mask, lots_of
 from stopgrad.classifiers.model import Model, lead
@@ -96,9 +96,7 @@ class _FewLabels:
             found = _shares(space, labels, numbers, labels.classes, ())
             return draw_directed(labels, lots, numbers, found, count)
         if audit is not None and has_enough(labels):
-            return _checking(fit_classes(space, labels).model, space.vectors, labels, audit).ask(
-                count, audit
-            )[0]
+            return _checking(fit_classes(space, labels), space.vectors, labels, audit).ask(count, audit)[0]
         return choice.choose(space, labels, lots, count)
 
     def unfamiliar(self, X: ArrayLike) -> Mask:
@@ -239,7 +237,7 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
             self.figures_["verdict"] += f" {MOST_JOINED}"
         self.figures_["this_table"] = None
         if audit is not None:
-            checking = _checking(fit.model, vectors, labels, audit)
+            checking = _checking(fit, vectors, labels, audit)
             predicted, self.figures_["this_table"] = checking.delivered, checking.figures()
         examples = Examples(vectors, labels, groups=numbers)
         self.figures_["batches"] = _compared(examples, batches)
@@ -383,10 +381,9 @@ class Regressor(_FewLabels, RegressorMixin, BaseEstimator):
         return np.stack([outputs["low"], outputs["high"]], axis=1)
 
 
-def _checking(model: Model, vectors: Tensor, labels: Labels, audit: Audit) -> Checking:
+def _checking(fit: Fit, vectors: Tensor, labels: Labels, audit: Audit) -> Checking:
     audit.check_rows(vectors)
-    outputs = model.predict(vectors)
-    return Checking.of(labels, outputs["class"].numpy(), outputs["confidence"].double().numpy(), audit)
+    return Checking.of_fit(fit, vectors, labels, audit)
 
 
 def _detached(values: Any) -> Any:

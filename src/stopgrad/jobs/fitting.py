@@ -16,9 +16,8 @@ from stopgrad.classifiers.checking import Checking
 from stopgrad.classifiers.classifier import Fit, fit_classes
 from stopgrad.classifiers.held_out import HeldOut, Stretched
 from stopgrad.classifiers.labels import Ints
-from stopgrad.classifiers.model import Model, lead
+from stopgrad.classifiers.model import Model
 from stopgrad.classifiers.regression import fit_assessed
-from stopgrad.classifiers.shift import halved
 from stopgrad.jobs.counts import count_classes
 from stopgrad.jobs.images import EmbeddedImages
 from stopgrad.labels.record.known import KnownLabels
@@ -76,10 +75,7 @@ def from_fit(
     with phase("Classifying", kept=False):
         if outputs is None or scores is None:
             outputs, scores = fit.model.predict_with_scores(embedded.vectors)
-        confidence = outputs["confidence"]
-        if fit.by_groups is not None:
-            confidence = fit.confidence(lead(scores))
-        confidence = halved(confidence, outputs["unfamiliar"], len(labels.classes))
+        confidence = fit.table_confidence(scores, outputs["unfamiliar"])
         columns = _columns(fit.model, outputs | {"confidence": confidence})
     for row in np.flatnonzero(labels.known):
         columns["class"][row] = columns["label"][row] = labels.classes[labels.index[row]]
