@@ -74,13 +74,14 @@ def test_a_grid_that_does_not_fit_the_window_is_scrolled_through_first(start):
 
 
 def test_a_click_opens_the_cluster_under_the_pointer_also_when_zoomed(start):
-    page = start("map", height=800)
+    page = start("map?dots=true", height=800)
+    shown = page.request.get(page.url.replace("/label/map", "/api/label/map")).json()
     box, tip = page.locator("canvas").bounding_box(), page.locator(".tip")
-    for x, y in ((x, y) for x in range(1, 30) for y in range(1, 15)):
-        page.mouse.move(box["x"] + x * box["width"] / 30, box["y"] + y * box["height"] / 15)
-        if tip.is_visible():
-            break
-    name, cluster = tip.locator("small").inner_text(), tip.locator("b").inner_text()
+    (_, y, name), margin = min(zip(shown["x"], shown["y"], shown["ids"], strict=True)), 25
+    down = (y - min(shown["y"])) / (max(shown["y"]) - min(shown["y"]))
+    page.mouse.move(box["x"] + margin, box["y"] + margin + down * (box["height"] - 2 * margin))
+    expect(tip.locator("small")).to_have_text(name)
+    cluster = tip.locator("b").inner_text()
     page.mouse.wheel(0, -100)
     page.mouse.down()
     page.mouse.up()
