@@ -4,6 +4,7 @@ import numpy as np
 import pytest
 from PIL import Image, ImageFilter
 
+import stopgrad as sg
 from stopgrad.classifiers.labels import RESERVED
 from stopgrad.jobs.labelling.checker import Checker
 
@@ -45,8 +46,18 @@ def test_the_map_needs_no_label_and_then_shows_the_classes(page, quick_map):
     give(page, shown["ids"][:9])
     guesses = page.get("guesses").json()
     assert [guesses["classes"][guesses["index"][row]] for row in shown["rows"]] == [*map(kind, shown["ids"])]
-    assert set(guesses["confidence"][:9]) == {-1}
+    assert (set(guesses["confidence"][:9]), guesses["labelled"]) == ({-1}, [1] * 9 + [0] * 126)
     assert 1 / 3 < min(guesses["confidence"][9:]) <= max(guesses["confidence"]) <= 1
+
+
+def test_the_classes_of_an_earlier_folder_are_shown_and_found_before_any_label(prepared_run, tmp_path):
+    sg.classify(prepared_run, labels={f"{i:03}.png": KINDS[i % 3] for i in range(12)}, quiet=True)
+    page = open_page(prepared_run, None, str(paint(tmp_path / "new", range(200, 236))))
+    ids, guesses = page.background.work.record.ids, page.get("guesses").json()
+    assert [guesses["classes"][number] for number in guesses["index"]] == [*map(kind, ids)]
+    assert (set(guesses["confidence"]), set(guesses["labelled"])) == ({-1}, {0})
+    assert page.get("explanation", params={"id": ids[0]}).json()["classes"][0] == kind(ids[0])
+    assert [*map(kind, ids_of(page.get("more", params={"name": KINDS[1]})))] == [KINDS[1]] * 12
 
 
 def test_subfolders_are_samples(prepared, quick_map, tmp_path):

@@ -79,7 +79,7 @@ class Browsing:
         return JSONResponse({**layout, **about, "samples": samples.tolist(), "sample": numbers.tolist()})
 
     def guesses(self) -> JSONResponse:
-        """Return `Guesses` for all images of the folder. The confidence is -1 where there is none."""
+        """Return `Guesses` for all images of the folder, and which are ``labelled``. -1 stands for none."""
         work = self._work()
         overview = self._overview_of(work)
         classes, inside, sure = overview.guesses
@@ -88,6 +88,7 @@ class Browsing:
         audited = list(_audited(work))
         index[audited] = confidence[audited] = -1
         columns = {"index": index.astype(int).tolist(), "confidence": _short(confidence)}
+        columns["labelled"] = overview.known.labels.known.astype(int).tolist()
         return JSONResponse({"order": _order(work), "run": _run(work), "classes": classes, **columns})
 
     def selection(self, ids: list[str]) -> list[dict[str, Any]]:

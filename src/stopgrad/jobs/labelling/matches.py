@@ -6,6 +6,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from stopgrad.classifiers.labels import CHOSEN, Labels
 from stopgrad.classifiers.neighbours import unit
 from stopgrad.classifiers.retrieval import more_of
 from stopgrad.embedding.single import cheap_vector_of, vector_of
@@ -43,7 +44,17 @@ def more_members(
     """Do `more_of`, with the ids of the ``refused`` images. The ``withheld`` rows are left out."""
     pool, row_of = work.pool, work.record.row_of
     places = np.flatnonzero(np.isin(pool.rows, [row_of[image] for image in refused if image in row_of]))
-    found = more_of(
-        pool.space.units, work.record.read().take(pool.rows).labels, name, places, count + len(withheld)
-    )
+    units, labels = _with_earlier(pool, work.record.read().take(pool.rows).labels, name)
+    found = more_of(units, labels, name, places, count + len(withheld))
     return [row for row in pool.rows[found].tolist() if row not in withheld][:count]
+
+
+def _with_earlier(pool: Pool, labels: Labels, name: str) -> tuple[Tensor, Labels]:
+    """Return the pool's unit vectors and labels. A class without a label here gets its earlier ones."""
+    earlier, units = labels.earlier, pool.space.units
+    if earlier is None or name not in earlier.names or (number := labels.classes.index(name)) in labels.index:
+        return units, labels
+    added = unit(torch.from_numpy(earlier.vectors[earlier.names == name]), pool.space.index.mean)
+    index = np.append(labels.index, [number] * len(added))
+    asked = np.append(labels.asked, [CHOSEN] * len(added))
+    return torch.cat([units, added]), Labels(labels.classes, index, asked)

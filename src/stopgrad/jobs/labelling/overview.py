@@ -8,6 +8,7 @@ import torch
 from torch import Tensor
 
 from stopgrad.classifiers.classifier import fit_from
+from stopgrad.classifiers.earlier import prior_of
 from stopgrad.classifiers.held_out import HeldOut, hold_out
 from stopgrad.classifiers.model import lead
 from stopgrad.classifiers.neighbours import nearest
@@ -23,7 +24,7 @@ AT_ONCE = 8192
 class Guesses(NamedTuple):
     """Each image's label or else its likeliest class, as ``numbers`` (P,) into ``classes``, or -1.
 
-    The ``confidence`` (P,) is NaN for images that have a label, or no class.
+    The ``confidence`` (P,) is NaN for images that have a label, and while labels here allow no fit.
     """
 
     classes: tuple[str, ...]
@@ -42,19 +43,20 @@ class Overview:
         """The classes of all images."""
         labels, held = self._inside.labels, self._held
         index, is_open = torch.from_numpy(labels.index), torch.from_numpy(~labels.known)
-        if held is None:
-            return Guesses(labels.classes, index, torch.full(index.shape, torch.nan))
-        batches = torch.arange(len(index)).split(AT_ONCE)
-        scores = torch.cat([held.solution.scores(held.space, places) for places in batches])
-        confidence = fit_from(labels, held).confidence(lead(scores)).where(is_open, torch.nan)
+        confidence = torch.full(index.shape, torch.nan)
+        if (scores := self._scores(torch.arange(len(index)))) is None:
+            return Guesses(labels.classes, index, confidence)
+        if held is not None:
+            confidence = fit_from(labels, held).confidence(lead(scores)).where(is_open, torch.nan)
         return Guesses(labels.classes, scores.argmax(1).where(is_open, index), confidence)
 
     def likeliest(self, place: int) -> list[str]:
         """Return the best class of an image and the second-best, without regard to its own label."""
-        if (held := self._held) is None:
+        held, scores = self._held, self._scores(torch.tensor([place]))
+        if scores is None:
             return []
-        own = held.scores[held.rows == place]
-        scores = own if len(own) else held.solution.scores(held.space, torch.tensor([place]))
+        if held is not None and place in held.rows:
+            scores = held.scores[held.rows == place]
         return [self._inside.labels.classes[number] for number in scores[0].topk(2).indices.tolist()]
 
     def nearest_labelled(self, place: int, count: int) -> dict[int, float]:
@@ -64,6 +66,14 @@ class Overview:
             return {}
         cosines, found = nearest(units[place][None], units[others], count)
         return dict(zip(self.pool.rows[others[found[0].numpy()]].tolist(), cosines[0].tolist(), strict=True))
+
+    def _scores(self, places: Tensor) -> Tensor | None:
+        """Return the scores (any, T). Before the first label here, those of an earlier classifier count."""
+        batches, space = places.split(AT_ONCE), self.pool.space
+        if (held := self._held) is not None:
+            return torch.cat([held.solution.scores(held.space, some) for some in batches])
+        prior = prior_of(space, self._inside.labels)
+        return None if prior is None else torch.cat([prior.scores(space.vectors[some]) for some in batches])
 
     @cached_property
     def _held(self) -> HeldOut | None:

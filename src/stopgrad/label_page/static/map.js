@@ -24,9 +24,9 @@ const COLOURINGS = {
     const list = classes.map((name) => colourOf(store.state.classes.indexOf(name))); // a class keeps its key, and so its colour
     return { names: [...classes, "no class yet"], list: [...list, GREY], index: map.rows.map((row) => (index[row] < 0 ? classes.length : index[row])) };
   },
-  confidence({ index, confidence }) {
-    const band = (row) => (confidence[row] < 0 ? BANDS.length + (index[row] < 0) : BANDS.findIndex(([end]) => confidence[row] < end));
-    return { names: [...BANDS.map((one) => one[1]), "labelled", "no class yet"], list: [...BANDS.map((one) => one[2]), "#2ca25f", GREY], index: map.rows.map(band) };
+  confidence({ labelled, confidence }) {
+    const band = (row) => (confidence[row] < 0 ? BANDS.length + !labelled[row] : BANDS.findIndex(([end]) => confidence[row] < end));
+    return { names: [...BANDS.map((one) => one[1]), "labelled", "not known yet"], list: [...BANDS.map((one) => one[2]), "#2ca25f", GREY], index: map.rows.map(band) };
   },
   sample() {
     return { names: map.samples.map((name) => name || "no sample"), list: map.samples.map((name, at) => (name ? colourOf(at) : GREY)), index: map.sample };
@@ -137,7 +137,7 @@ class FolderMap extends View {
   open(title, images) {
     if (!images.length) return;
     const { guesses } = this, { rows, clusters, typical } = map;
-    const isLabelled = (one) => Boolean(guesses) && guesses.index[rows[one]] >= 0 && guesses.confidence[rows[one]] < 0;
+    const isLabelled = (one) => guesses?.labelled[rows[one]] ?? 0;
     images.sort((a, b) => isLabelled(a) - isLabelled(b) || clusters[a] - clusters[b] || typical[b] - typical[a]);
     const selection = selections.push({ title, ids: images.map((one) => map.ids[one]), back: String(this.query) });
     this.link.href = viewAddress("map", { selection });
