@@ -178,7 +178,6 @@ def photo(height: int, width: int, seed: int) -> Image.Image:
     [*((turn, (37, 53)) for turn in (None, *range(1, 9))), (None, (803, 901)), (6, (803, 901))],
 )
 def test_native_jpegs_are_bit_by_bit_those_of_pillow(orientation, mode, sides, tmp_path: Path, monkeypatch):
-    monkeypatch.setattr(decode, "FEW_JPEGS", 0)
     exif = Image.Exif()
     exif[0x0112] = orientation or 1
     path = tmp_path / "x.jpg"
@@ -208,11 +207,10 @@ def test_a_small_jpeg_that_claims_billions_of_pixels_is_refused(tmp_path: Path):
 
 
 def test_without_torchvision_pillow_decodes(tmp_path: Path, monkeypatch):
-    monkeypatch.setattr(decode, "FEW_JPEGS", 0)
     photo(20, 30, 0).save(tmp_path / "x.jpg")
     native = read_image(str(tmp_path / "x.jpg"), 3)
     decode._decoder.cache_clear()
-    monkeypatch.setitem(sys.modules, "torchvision.io", None)
+    monkeypatch.setitem(sys.modules, "torchvision", None)
     assert decode._decoder() is None
     assert np.array_equal(native, read_image(str(tmp_path / "x.jpg"), 3))
     decode._decoder.cache_clear()

@@ -16,13 +16,13 @@ half, a quarter or an eighth of its size with a fraction of the work.
 """
 
 import importlib
-import itertools
 import os
 import re
-import sys
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from functools import cache
+from importlib.util import find_spec
+from pathlib import Path
 from typing import IO, TYPE_CHECKING, Protocol, cast
 
 import numpy as np
@@ -336,14 +336,9 @@ def _size_of_jpeg(encoded: bytes) -> tuple[int, int] | None:
     return None
 
 
-FEW_JPEGS, _JPEGS = 200, itertools.count()
-"""So many JPEGs are left to Pillow before torchvision is imported for them, which takes a second."""
-
-
 def _native_jpeg(encoded: bytes) -> Pixels | None:
     """Decode an RGB or grey JPEG to uint8 (3, H, W); return None if torchvision cannot."""
-    is_worthwhile = "torchvision" in sys.modules or next(_JPEGS) >= FEW_JPEGS
-    if not is_worthwhile or (decode := _decoder()) is None:
+    if (decode := _decoder()) is None:
         return None
     try:
         pixels: Pixels = decode(torch.frombuffer(bytearray(encoded), dtype=torch.uint8)).numpy()
@@ -360,16 +355,20 @@ def _decoder() -> Callable[[Tensor], Tensor] | None:
 
     It returns images as they are stored, with the file's own channels.
     """
-    try:
-        vision = importlib.import_module("torchvision.io")
-    except ImportError:
+    if (spec := find_spec("torchvision")) is None:
         return None
+    try:  # its library alone loads at once, while the whole package takes a second
+        files = Path(spec.origin or "").parent.glob("image*")
+        torch.ops.load_library(next(file for file in files if file.suffix in (".so", ".pyd")))
+    except (OSError, StopIteration):
+        with suppress(ImportError):
+            importlib.import_module("torchvision.io")
     # it is deprecated since torchvision 0.29; without it Pillow reads the same pixels
     decode = getattr(torch.ops.image, "decode_jpeg", None)
     if decode is None:
         return None
-    mode = vision.ImageReadMode.UNCHANGED.value
-    return lambda encoded: cast(Tensor, decode(encoded, mode, False))
+    unchanged = 0  # of torchvision's ImageReadMode
+    return lambda encoded: cast(Tensor, decode(encoded, unchanged, False))
 
 
 def _reason(source: object, error: Exception) -> str:

@@ -12,7 +12,6 @@ from dataclasses import dataclass, field
 from typing import Any
 
 import chardet
-import clevercsv
 
 from stopgrad.data.files.storage import Place
 from stopgrad.errors import UsageError
@@ -138,6 +137,11 @@ def separator_of(text: str) -> str:
     """
     lines = [line for line in text[:100_000].splitlines()[:LOOKED_AT] if line]
     sample = "\n".join(lines[:: math.ceil(len(lines) / _SNIFFED) or 1])
+    commas = {line.count(",") for line in lines}
+    if len(commas) == 1 and 0 not in commas and not re.search(r"""[;\t|"'\\]""", sample):
+        return ","  # as in nearly all tables; the sniffer takes a sixth of a second to import
+    import clevercsv
+
     dialect = clevercsv.Sniffer().sniff(sample, ",;\t|")
     return (dialect and dialect.delimiter) or " "
 
