@@ -7,10 +7,11 @@ import pytest
 import torch
 from PIL import Image, ImageDraw
 from scipy.ndimage import gaussian_filter
+from torch.nn import functional
 
 from stopgrad.classifiers import neighbours
 from stopgrad.classifiers.duplicates import find_groups
-from stopgrad.evaluation.copies import small_greys
+from stopgrad.evaluation.copies import small_greys, warped
 
 
 def picture(seed):
@@ -111,3 +112,14 @@ def test_the_large_index_finds_the_same_pairs(monkeypatch):
     exact = set(map(tuple, neighbours.near_pairs(vectors, 2).tolist()))
     monkeypatch.setattr(neighbours, "EXACT", 10)
     assert len(exact & set(map(tuple, neighbours.near_pairs(vectors, 2).tolist()))) > 0.98 * len(exact)
+
+
+@pytest.mark.parametrize("padding", ["border", "zeros"])
+def test_a_warp_is_that_of_grid_sample(padding):
+    generator = torch.Generator().manual_seed(0)
+    images = torch.rand(20, 3, 16, 16, generator=generator)
+    motion = torch.rand(20, 4, generator=generator) / 2 - 0.25
+    matrix = torch.cat([torch.diag_embed(1 + motion[:, 2:]), motion[:, :2, None]], dim=2)
+    grid = functional.affine_grid(matrix, list(images.shape), align_corners=False)
+    expected = functional.grid_sample(images, grid, padding_mode=padding, align_corners=False)
+    torch.testing.assert_close(warped(images, motion, padding), expected)

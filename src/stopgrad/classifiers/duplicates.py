@@ -30,7 +30,7 @@ RATIO, NOISE, RIVAL = 0.45, 0.02, 2
 nearest image. So the threshold follows how alike the images of a folder are."""
 SPARSE = 0.9
 """Least correlation of two images that are not `DETAILED`. Two blobs stand out among empty images too."""
-_AT_ONCE = 64
+_AT_ONCE = 128
 
 
 class Group(NamedTuple):
@@ -142,7 +142,10 @@ class _CopySearch:
 def _compared(first: Tensor, second: Tensor) -> tuple[Tensor, Tensor]:
     """Return the distances (P,) of aligned ``greys``, and which are too small to be chance in any folder."""
     distance = 1 - edge_correlation(first, second)
-    return distance, (distance < 1 - NEAR) & (detail(first) > DETAILED)
+    sure = distance < 1 - NEAR
+    if sure.any():
+        sure &= detail(first) > DETAILED
+    return distance, sure
 
 
 def _usual_distance(pairs: Tensor, distance: Tensor, count: int) -> Tensor:

@@ -3,11 +3,12 @@
 Vectors only suggest which training image to look at. The pixels of the two images decide.
 """
 
+import math
 from typing import NamedTuple
 
 import torch
 from torch import Tensor
-from torch.nn.functional import affine_grid, avg_pool2d, grid_sample, interpolate, max_pool2d, normalize
+from torch.nn.functional import interpolate, max_pool2d, normalize
 
 from stopgrad.data.parts import Part
 from stopgrad.evaluation.passes import read
@@ -74,9 +75,7 @@ def likeness(first: list[Tensor], second: list[Tensor]) -> Tensor:
     best = correlation(moved)
     for _ in range(_STEPS):
         motion = (motion + (solve @ (fixed - moved).flatten(1)[..., None])[..., 0]).clamp(-most, most)
-        matrix = torch.cat([(1 + motion[:, 2, None, None]) * torch.eye(2), motion[:, :2, None]], dim=2)
-        grid = affine_grid(matrix, list(moving.shape), align_corners=False)
-        moved = _inner(grid_sample(moving, grid, padding_mode="border", align_corners=False))
+        moved = _inner(warped(moving, motion[:, [0, 1, 2, 2]]))
         best = best.maximum(correlation(moved))
     return best
 
@@ -95,31 +94,45 @@ def motion_between(first: Tensor, second: Tensor, finest: int) -> Tensor:
     They are refined at doubling sizes, up to ``finest`` pixels. That and S are powers of two.
     """
 
-    def middle(images: Tensor, margin: int) -> Tensor:
-        x = images[:, 0, margin:-margin, margin:-margin]
-        x = x - x.mean((1, 2), keepdim=True)
-        return x / (x.square().mean((1, 2), keepdim=True).sqrt() + 1e-2)
+    def standard(x: Tensor) -> Tensor:
+        x, std = _centred(x)
+        return x.div_(std + 1e-2)
 
     motion, side = torch.zeros(len(first), 4), SIDE // 2
     while side <= finest:
         margin, factor = MARGIN * side // SIDE, first.shape[-1] // side
-        fixed, moving = middle(avg_pool2d(first, factor), margin), avg_pool2d(second, factor)
+        fixed = standard(_pooled(first, factor)[:, 0, margin:-margin, margin:-margin])
+        moving = _pooled(second, factor)[:, 0]
         place = (torch.arange(margin, side - margin) + 0.5) * 2 / side - 1
         down, right = torch.gradient(fixed, spacing=2 / side, dim=(1, 2))
         slopes = torch.stack([right, down, right * place, down * place[:, None]], dim=1).flatten(2)
-        solve = torch.linalg.inv(slopes @ slopes.mT + torch.eye(4)) @ slopes
+        inverse = torch.linalg.inv(slopes @ slopes.mT + torch.eye(4))
         for _ in range(_STEPS):
-            step = solve @ (fixed - middle(warped(moving, motion), margin)).flatten(1)[..., None]
-            motion = (motion + step[..., 0]).clamp(-0.25, 0.25)
+            columns, rows = _interpolation(motion, side, margin)
+            error = fixed - standard(rows @ moving @ columns.mT)
+            step = error.flatten(1)[:, None] @ slopes.mT @ inverse
+            motion = (motion + step[:, 0]).clamp(-0.25, 0.25)
         side *= 2
     return motion
 
 
 def warped(images: Tensor, motion: Tensor, padding: str = "border") -> Tensor:
-    """Apply a `motion_between` to images (N, C, S, S)."""
-    matrix = torch.cat([torch.diag_embed(1 + motion[:, 2:]), motion[:, :2, None]], dim=2)
-    grid = affine_grid(matrix, list(images.shape), align_corners=False)
-    return grid_sample(images, grid, padding_mode=padding, align_corners=False)
+    """Apply a `motion_between` to images (N, C, S, S). Outside, they repeat their "border" or are "zeros"."""
+    columns, rows = _interpolation(motion, images.shape[-1], padding=padding)
+    return rows[:, None] @ images @ columns[:, None].mT
+
+
+def _interpolation(motion: Tensor, side: int, margin: int = 0, padding: str = "border") -> Tensor:
+    """Return the matrices (2, N, S - 2 margin, S) that resample the columns and the rows, bilinearly.
+
+    A motion has no rotation, so two products with them do what `grid_sample` does, several times as fast.
+    """
+    pixels, centre = torch.arange(float(side)), (side - 1) / 2
+    shift, stretch = motion.T[:2, :, None], motion.T[2:, :, None]
+    places = (pixels[margin : side - margin] - centre) * (1 + stretch) + shift * side / 2 + centre
+    if padding == "border":
+        places = places.clamp(0, side - 1)
+    return (places.contiguous()[..., None] - pixels).abs_().neg_().add_(1).clamp_(min=0)
 
 
 def edge_correlation(first: Tensor, second: Tensor) -> Tensor:
@@ -140,9 +153,23 @@ def small_greys(images: list[Tensor]) -> Tensor:
 
 def _inner(greys: Tensor) -> Tensor:
     """Return images at half their size, without the margin, standardised. Blank ones become zero."""
-    x = avg_pool2d(greys, 2)[:, 0, MARGIN:-MARGIN, MARGIN:-MARGIN]
-    std, mean = torch.std_mean(x, (1, 2), keepdim=True)
-    return ((x - mean) / std).where(std > 1e-2, 0)
+    x, std = _centred(_pooled(greys, 2)[:, 0, MARGIN:-MARGIN, MARGIN:-MARGIN], correction=1)
+    return x * std.reciprocal().where(std > 1e-2, 0)
+
+
+def _pooled(images: Tensor, factor: int) -> Tensor:
+    """Do `avg_pool2d`, which is slow for one channel, for a ``factor`` that is a power of two."""
+    if factor == 1:
+        return images
+    rows = images[..., ::2, :] + images[..., 1::2, :]
+    return _pooled((rows[..., ::2] + rows[..., 1::2]).div_(4), factor // 2)
+
+
+def _centred(x: Tensor, correction: int = 0) -> tuple[Tensor, Tensor]:
+    """Return images (N, H, W) without their means, and their standard deviations (N, 1, 1)."""
+    x = x - x.mean((1, 2), keepdim=True)
+    length: Tensor = torch.linalg.vector_norm(x, dim=(1, 2), keepdim=True)
+    return x, length / math.sqrt(x.shape[1] * x.shape[2] - correction)
 
 
 def _edges(x: Tensor) -> Tensor:

@@ -59,7 +59,7 @@ def picture(part: Part, row: int) -> Tensor:
 
 def _summary(part: Part, row: int) -> tuple[NDArray[np.float16], int, int]:
     try:
-        pixels = part.decode(row)
+        pixels = np.ascontiguousarray(part.decode(row))  # else both steps below would reorder it
     except UnreadableImage:
         return np.zeros(1, np.float16), row, 0
     grey = small_greys([torch.from_numpy(pixels)])[0].half().numpy()
