@@ -92,8 +92,8 @@ def press(page, *keys):
 
 
 def visit(page, view):
-    page.get_by_role("link", name=view).click()
-    expect(page.get_by_role("link", name=view)).to_have_attribute("aria-current", "page")
+    (link := page.get_by_role("link", name=view, exact=True)).click()
+    expect(link).to_have_attribute("aria-current", "page")
     idle(page)
 
 
@@ -454,6 +454,8 @@ def test_checking_ends_with_a_statement_about_the_table_that_the_page_writes(sta
     page.reload()
     page.get_by_role("button", name="Write classes.csv").first.click()
     expect(summary(page)).to_contain_text(f"This table is {statement}.")
+    expect(page.get_by_text(f"It is in {Path('classes.csv').absolute()}.")).to_be_in_viewport()
+    expect(summary(page)).to_contain_text("finds among new images")
     right = np.mean([row["class"] == kind(row["id"]) for row in rows(Path("classes.csv"))])
     assert 100 * right >= float(statement.split()[2]) >= 90
     for number in range(200, 220):
@@ -475,7 +477,7 @@ def test_a_grid_of_likely_errors_keeps_its_corrections_and_saves_no_marked_image
     given = dict(zip(grid, (other, "fat", "skipped"), strict=False))
     press(page, "Enter")
     visit(page, "Review")
-    visit(page, "Check")
+    page.get_by_role("link", name="Go on checking").click()
     page.reload()
     assert (ticks(page), corrections(page)) == ({image: image == grid[3] for image in grid}, given)
     assert table() == labels
@@ -571,10 +573,8 @@ class Person:
     def confirm_a_grid(self):
         visit(self.page, "Many at once")
         self.page.get_by_role("combobox").select_option(name := self.random.choice(KINDS))
-        if grid := list(ticks(self.page)):
-            for image in self.random.sample(grid, len(grid) * 2 // 3):
-                self.page.locator(f"input[value='{image}']").evaluate("box => box.click()")
-            ticked = [image for image, is_ticked in ticks(self.page).items() if is_ticked]
+        if len(ticks(self.page)) > 1:
+            ticked = self.tick_some()
             self.push(self.page.get_by_role("button", name="Confirm"), "Enter")
             self.gave(dict.fromkeys(ticked, name))
 
@@ -596,6 +596,65 @@ class Person:
             image = shown(page)
             self.push(page.locator(".classes").get_by_role("button", name=other), key)
             self.gave({image: other})
+
+    def tick_some(self):
+        """Change some ticks of a grid, and return the images that are ticked then."""
+        grid = list(ticks(self.page))
+        for image in self.random.sample(grid, len(grid) * 3 // 4 if all(ticks(self.page).values()) else 2):
+            mark(self.page, image)
+        return [image for image, is_ticked in ticks(self.page).items() if is_ticked]
+
+    def label_in_bulk(self):
+        key, name = self.random.choice(list(keys(self.page).items()))
+        if len(ticks(self.page)) > 1:
+            ticked = self.tick_some()
+            self.push(self.page.locator(".classes").get_by_role("button", name=name), key)
+            self.gave(dict.fromkeys(ticked, name))
+
+    def label_a_cluster(self):
+        visit(self.page, "Map")
+        self.page.get_by_text("Open a cluster").click()
+        self.random.choice(self.page.locator("details .legend button").all()).click()
+        expect(self.page.get_by_role("heading", level=1)).to_contain_text("Cluster")
+        idle(self.page)
+        self.label_in_bulk()
+
+    def label_matches(self):
+        visit(self.page, "Search")
+        self.page.get_by_label("Pictures").set_input_files(f"photos/{self.random.randrange(COUNT):03}.png")
+        expect(self.page.locator(".tiles img")).not_to_have_count(0)
+        idle(self.page)
+        self.label_in_bulk()
+
+    def label_poor_images(self):
+        visit(self.page, "Blank and blurred")
+        self.label_in_bulk()
+
+    def find_more(self):
+        visit(self.page, "Find more")
+        self.page.get_by_role("combobox").select_option(name := self.random.choice(KINDS))
+        if len(ticks(self.page)) > 1:
+            ticked = self.tick_some()
+            self.push(self.page.get_by_role("button", name="Confirm"), "Enter")
+            self.gave(dict.fromkeys(ticked, name))
+
+    def narrow_the_shares(self):
+        visit(self.page, "Shares")
+        expect(self.page.get_by_text("Each share has a 95 % interval")).to_be_visible()
+        self.page.get_by_role("link", name="Label random images").click()
+        expect(self.page.get_by_text("Drawn at random from a sample")).to_be_visible()
+        self.gave(type_name(self.page, self.random.choice(KINDS)))
+
+    def rename(self):
+        if others := sorted(set(self.labels.values()) - {*KINDS, ""}):
+            old = self.random.choice(others)
+            new = self.random.choice([name for name in ("stroma", "fat", "glass") if name != old])
+            visit(self.page, "Review")
+            self.page.get_by_role("combobox", name="Class", exact=True).select_option(old)
+            idle(self.page)
+            self.page.get_by_label("New name of the class").fill(new)
+            press(self.page, "Enter")
+            self.gave({image: new for image, name in self.labels.items() if name == old})
 
     def correct(self):
         visit(self.page, "Review")
@@ -642,19 +701,12 @@ class Person:
 def test_a_random_walk_ends_with_the_labels_that_the_screens_showed(start, seed):
     blur(30 * seed)
     give(42)
-    person = Person(start(accuracy=80 + 15 * seed), seed)
+    person = Person(start(height=900, accuracy=80 + 15 * seed), seed)
     steps = [person.choose_a_class, person.type_a_class, person.skip, person.confirm_a_grid, person.correct]
-    steps += [
-        person.check,
-        person.check,
-        person.undo,
-        person.undo,
-        person.redo,
-        person.reload,
-        person.open_the_table,
-        person.save_the_table,
-    ]
-    for step in person.random.sample(steps * 3, 3 * len(steps)):
+    steps += [person.label_a_cluster, person.label_matches, person.label_poor_images, person.find_more]
+    steps += [person.narrow_the_shares, person.rename, person.reload, *[person.check, person.redo] * 2]
+    steps += [person.open_the_table, person.save_the_table, *[person.undo] * 4]
+    for step in person.random.sample(steps * 2, 2 * len(steps)):
         step()
         assert person.is_right(), step.__name__
     expect(summary(person.page)).to_contain_text(f"{len(table())} of {COUNT} labelled")

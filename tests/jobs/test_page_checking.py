@@ -61,7 +61,9 @@ def figures(page):
 
 def test_the_statement_is_about_the_table_that_classify_writes_also_tomorrow(page):
     first = next_round(page)
-    classes = sg.classify("run", labels=FILE, quiet=True).table.set_index("id")
+    result = sg.classify("run", labels=FILE, quiet=True)
+    assert result["this_table"] == figures(page)  # the work that is left follows from the confidences
+    classes = result.table.set_index("id")
     shown = classes.loc[[one["id"] for one in first["images"]]]
     assert set(shown["class"]) == {first["name"]}
     assert shown["confidence"].max() < classes["confidence"].median()
@@ -86,7 +88,9 @@ def test_the_statement_is_about_the_table_that_classify_writes_also_tomorrow(pag
 
 def test_drawn_images_stay_the_same_and_get_no_suggestion_anywhere(page):
     drawn = [one["id"] for one in go_on(page, "audit")["images"]]
-    assert [one["id"] for one in next_round(open_page("run"))["images"]] == drawn
+    tomorrow = open_page("run")
+    for found in (tomorrow.post("check").json(), next_round(tomorrow)):  # before its first fit, and after
+        assert [(one["id"], one["asked"]) for one in found["images"]] == [(name, "audit") for name in drawn]
     for name in "abc":
         predicted = page.post("members", json={"name": name, "predicted": True, "count": COUNT}).json()
         shown = [*predicted["images"], *page.post("grid", json={"name": name}).json()]

@@ -387,6 +387,7 @@ class Background:
         if self._asked_for is asked_for:  # or else the button was pressed again, for other labels
             self._classified_from, self.classified = basis, result
             self._classify.clear()
+        self._task = EMBEDDING
         self.work.supply.refresh()
         self._pool_is_old = self._space_is_old = True
 

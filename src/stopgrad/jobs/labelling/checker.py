@@ -65,7 +65,10 @@ class Checker:
             audit, labels, stage = self._record.audit(), self._record.read().labels, figures["stage"]
             if checking is None or forecast is None or audit is None:
                 self.is_due |= stage == WAITING
-                return CheckRound(stage)
+                if stage != WAITING or audit is None or audit.table is None:
+                    return CheckRound(stage)
+                drawn = audit.table.waiting(labels)[:count]  # as after a restart; these need no fit
+                return CheckRound(AUDIT if len(drawn) else stage, tuple(drawn.tolist()))
             added = forecast.added(labels)
             if stage == CHECK:
                 places, name = _grid(checking, min(figures["to_check"], count * len(labels.classes)), count)

@@ -1,7 +1,7 @@
 // Check the likeliest errors in grids, and then audit random images, until the table is accurate enough.
 import { make, ROOT } from "../page.js";
 import { Answers } from "./answers.js";
-import { button, counted, enlarge, loaded, picture, redraw, tickable, tickedIn } from "./elements.js";
+import { button, counted, enlarge, loaded, note, picture, redraw, tickable, tickedIn } from "./elements.js";
 import { percent, statement } from "./statement.js";
 import { question } from "./shares.js";
 import { store } from "./store.js";
@@ -161,8 +161,10 @@ export class Check extends View {
     this.enlarge.hidden = Boolean(name);
     this.tiles.inert = store.isChanging;
     const out = store.summary?.out, skipped = stage === "done" && store.state.skipped;
-    redraw(this.next, [stage, out, skipped], () => [
-      ...(stage === "done" && out ? [button(`Write ${out}`, "", () => store.change("classify", question()), { className: "main" })] : []),
+    const { classifying, classified, outdated } = store.state;
+    const written = classifying ? "Writing …" : classified && !outdated ? `It is in ${classified.out}.` : "";
+    redraw(this.next, [stage, out, skipped, written], () => [
+      ...(stage === "done" && out ? [button(`Write ${out}`, "", () => store.change("classify", question()), { className: "main" }), note(written)] : []),
       ...(skipped ? [make("a", { href: `${ROOT}label?skipped=true`, textContent: `Label ${counted(skipped, "skipped image")}` })] : []),
       ...(stage === "labels" ? [make("a", { href: `${ROOT}label`, textContent: "Label images one at a time" })] : []),
     ]);

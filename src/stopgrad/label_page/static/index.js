@@ -72,7 +72,7 @@ export class Label {
     const links = VIEWS.map(([path, textContent]) => make("a", {
       href: path ? `${ROOT}label/${path}` : `${ROOT}label`, textContent, ...(path === here && { "aria-current": "page" }),
     }));
-    const view = new Shown(query), past = new History(), beside = [new Questions(), new Statement(), new Progress(), new Summary()];
+    const view = new Shown(query), past = new History(), beside = [new Questions(), new Statement(Shown === Check), new Progress(), new Summary()];
     const fault = make("p", { className: "wrong", role: "alert" });
     root.className = "label";
     root.append(

@@ -11,17 +11,22 @@ export function statement({ audited }) {
   return `This is about the table of all these images, with your corrections. ${sample}, and takes your answers as true.`;
 }
 
-function workLeft({ stage, goal, to_check: checks, to_audit: draws }) {
-  const wanted = `${percent(goal)} %`;
+const roughly = (count, noun) => count && counted(Number(count.toPrecision(2)), noun);
+
+function workLeft({ stage, goal, to_check: checks, to_audit: draws }, isChecking) {
   if (stage === "done") return [];
-  const link = make("a", { href: `${ROOT}label/check`, textContent: wanted });
-  if (!checks && !draws) return [make("p", {}, "You have asked for ", link, ".")];
-  const parts = [checks && counted(checks, "likely error"), draws && counted(draws, "random image")].filter(Boolean);
-  return [make("p", {}, "Left for ", link, `: about ${parts.join(" and ")}.`)];
+  const wanted = `${percent(goal)} %`, parts = [roughly(checks, "likely error"), roughly(draws, "random image")].filter(Boolean);
+  const words = parts.length ? `Left for ${wanted}: about ${parts.join(" and ")}. ` : `You have asked for ${wanted}. `;
+  const link = make("a", { href: `${ROOT}label/check`, textContent: "Go on checking" });
+  return [make("p", {}, words, isChecking ? "" : stage === "labels" ? "Checking begins with 40 labels." : link)];
 }
 
 export class Statement {
   element = make("div", { className: "statement" });
+
+  constructor(isChecking) {
+    this.isChecking = isChecking;
+  }
 
   draw() {
     const { check, fault } = store.state, isKnown = check?.goal && !fault;
@@ -30,7 +35,7 @@ export class Statement {
     const isStated = check.audited || check.stage === "done", isReached = check.at_least >= check.goal - 1e-9;
     redraw(this.element, check, () => [
       make("h2", { textContent: `This table: ${isStated || isReached ? check.text : "not audited yet"}` }),
-      ...(check.audited ? [note(`From ${counted(check.audited, "random image")}.`)] : []), ...(isReached ? [] : workLeft(check)),
+      ...(check.audited ? [note(`From ${counted(check.audited, "random image")}.`)] : []), ...(isReached ? [] : workLeft(check, this.isChecking)),
     ]);
   }
 }

@@ -4,8 +4,10 @@ import { ask, ROOT } from "../page.js";
 export const address = (path, query = {}) => `${ROOT}api/label/${path}?${new URLSearchParams(query)}`;
 export const viewAddress = (view, query) => `${ROOT}label/${view}?${new URLSearchParams(query)}`;
 const EVERY = 1000; // ms between two looks at the server
+const YIELD = 1000; // ms for which the figures wait for a view's images
 const SILENT = "The server does not answer. Start stopgrad label again.";
 const REPEATABLE = ["labels", "undo", "redo"]; // the server does these once, however often they arrive
+const pause = (time) => new Promise((resolve) => { setTimeout(resolve, time); });
 
 /**
  * Events: "change" when there is something to draw; "outside" when labels, images or vectors have changed
@@ -18,6 +20,7 @@ class Store extends EventTarget {
   error = ""; // or why it failed
   silence = ""; // why the server cannot be reached
   isChanging = false;
+  loading; // the latest load of a view
   grids = new Map(); // class -> the images of its grid that is not confirmed yet
   uploads = []; // the files that were searched for
   #kept = new Map();
@@ -135,7 +138,7 @@ class Store extends EventTarget {
 
   async follow(signal) {
     while (!signal.aborted) {
-      await new Promise((resolve) => { setTimeout(resolve, EVERY); });
+      await pause(EVERY);
       if (!signal.aborted) await this.look();
     }
   }
@@ -147,12 +150,14 @@ class Store extends EventTarget {
     if (!this.summary || ["revision", "version", "fault", "classifying"].some((key) => before[key] !== this.state[key])) this.#summarise();
   }
 
-  /** The figures take longer, so nobody waits for them. At most one request is under way. */
+  /** The figures take longer, so the next images come first. At most one request is under way. */
   async #summarise() {
     this.isStale = true;
     if (this.isSummarising) return;
     this.isSummarising = true;
     while (this.isStale && !this.state.fault) {
+      await pause(0); // the view begins to load
+      await Promise.race([this.loading, pause(YIELD)]);
       this.isStale = false;
       try {
         const [figures, recent, disputed] = await Promise.all(["summary", "recent", "disputed"].map((path) => this.get(path)));

@@ -17,7 +17,8 @@ function classTable(classes, count) {
     make("span", {}, make("a", { href: viewAddress("review", { name: one.name }), textContent: one.name }), " ", moreLink(one.name)), number(one[count]),
     ...columns.map((column) => one[column]?.text ?? "?"),
   ]);
-  return make("div", { className: "tall", tabIndex: 0, hidden: !rows.length }, table(["class", count, ...columns], rows));
+  const about = columns.includes("recall") ? [note("Recall is the share of a class that the classifier finds among new images.")] : [];
+  return make("div", {}, make("div", { className: "tall", tabIndex: 0, hidden: !rows.length }, table(["class", count, ...columns], rows)), ...about);
 }
 
 function figuresOf({ headline, verdict, new_groups: newGroups, classes, confusions, labelled, images, notes, warnings }, file) {

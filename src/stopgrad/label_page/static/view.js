@@ -68,7 +68,9 @@ export class View {
     this.isLoading = true;
     store.emit("change");
     try {
-      const found = await this.fetch();
+      const fetching = this.fetch();
+      store.loading = Promise.allSettled([fetching]);
+      const found = await fetching;
       if (turn === this.#turn) this.show(found);
     } catch (error) {
       if (turn === this.#turn) this.failed(error);
