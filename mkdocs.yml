@@ -66,6 +66,7 @@ nav:
       - limits.md
   - Classify:
       - guides/labelling.md
+      - guides/map.md
       - guides/classify.md
       - guides/accuracy.md
       - guides/checking.md
@@ -122,6 +123,7 @@ nav:
       - measurements/cascade.md
       - measurements/finetune.md
       - measurements/few_labels.md
+      - measurements/map.md
       - measurements/checking.md
       - measurements/shift.md
       - measurements/landsat.md

@@ -53,19 +53,19 @@ def one_draw(vectors, is_class, random):
     return np.array([*found, among_best(informed)]) / min(ANSWERS, count - 1)
 
 
-def unlabelled_vectors(run, cheap=False):
-    """Return a run's vectors without the matrix that labels may have given it, and each image's subfolder."""
+def vectors_and_classes(run, cheap=False):
+    """Return a run's vectors, the names of the subfolders, and the number of each image's subfolder."""
     source = ImageSource.find(Inputs.open(run, None, device="auto"))
     both, ids = FolderVectors(source.loaded, source.images.part), source.images.part.ids
     cache = both.cheap if cheap else both.full
     vectors = cache.of(rows := cache.complete(np.arange(len(ids)))).float()
-    if (matrix := Run(run).label_matrix) is not None:
-        vectors = vectors @ torch.from_numpy(matrix).double().inverse().float()
+    if Run(run).label_matrix is not None:
+        raise SystemExit(f"{run} has learned labels; make it with --set data.layout=flat")
     return vectors, *np.unique([ids[row].split("/")[0] for row in rows], return_inverse=True)
 
 
 def measured(run, cheap):
-    (vectors, classes, truth), random = unlabelled_vectors(run, cheap), np.random.default_rng(1)
+    (vectors, classes, truth), random = vectors_and_classes(run, cheap), np.random.default_rng(1)
     draws = [[one_draw(vectors, truth == at, random) for _ in range(DRAWS)] for at in range(len(classes))]
     shares = 100 * np.mean(draws, axis=1)
     (plain, ours, informed), worst = shares.mean(0).round(), shares[:, 1].argmin()
