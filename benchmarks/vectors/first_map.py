@@ -30,7 +30,7 @@ def requested(address, path):
     began = time.process_time()
     with build_opener(ProxyHandler({})).open(f"{address}/api/label/{path}") as reply:
         content = json.load(reply)
-    print(f"{path}: {time.process_time() - began:.1f} s")
+    print(f"{path}: {time.process_time() - began:.2f} s")
     return content
 
 
