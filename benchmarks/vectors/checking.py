@@ -26,7 +26,7 @@ from stopgrad.classifiers.space import Space
 
 STARTS, USERS = 3, 200
 GOALS = (0.99, 0.95, 0.99, 0.98)
-GRID, GROWTH = 24, 0.12
+GRID, GROWTH = 24, 0.15
 """A round has at least so many images, or this share of the labels so far."""
 
 
@@ -105,8 +105,11 @@ def measured(vectors: torch.Tensor, truth: Ints) -> list[str]:
     least = np.mean([least_work(path, truth) for path in paths])
     ends = [next(work for work in path if errors(work, truth) <= 0.01 * len(truth)) for path in paths]
     ratio = sum(work.chance_wrong.sum() for work in ends) / sum(errors(work, truth) for work in ends)
+    firsts = [next(work for work in path if work.labels.known.sum() >= 100).figures() for path in paths]
+    first = (100 + np.mean([one["to_check"] + one["to_audit"] for one in firsts])) / len(truth)
     shares = [np.mean([one.holds for one in users]), np.mean([one.always_held for one in users])]
-    return [f"{100 * share:.1f}" for share in (*shares, seen[0.95], seen[0.99], least)] + [f"{ratio:.2f}"]
+    shares += [seen[0.95], seen[0.99], first, least]
+    return [f"{100 * share:.1f}" for share in shares] + [f"{ratio:.2f}"]
 
 
 def main() -> None:
@@ -116,7 +119,8 @@ def main() -> None:
     lines = [
         (
             "set", "images", "last statement true, %", "all statements true, %", "seen for 95, %",
-            "seen for 99, %", "seen until 99 % are right, %", "expected / true errors then",
+            "seen for 99, %", "its first estimate, %", "seen until 99 % are right, %",
+            "expected / true errors then",
         )
     ]  # fmt: skip
     for path in args.files:

@@ -216,17 +216,16 @@ def test_an_accuracy_that_cannot_be_meant_is_refused(accuracy):
 def test_random_labels_take_no_share_of_the_errors_and_hard_cases_do():
     confidence = torch.from_numpy(np.random.default_rng(0).beta(4, 0.4, 5000))
     assert checked_share(confidence[:1000], confidence[1000:]) == 0
-    assert checked_share(torch.full((1000,), 0.5), torch.ones(4000)) == pytest.approx(0.9, abs=0.01)
+    assert checked_share(torch.full((1000,), 0.5), torch.ones(4000)) == pytest.approx(0.955, abs=0.01)
     assert checked_share(confidence, confidence[:0]) == 0
 
 
-def test_checks_keep_the_order_of_the_images_and_lower_no_confidence():
-    confidence = torch.linspace(0.2, 1, 50)
-    raised = after_checks(confidence, 0.7)
-    assert torch.equal(after_checks(confidence, 0), confidence)
-    assert (raised >= confidence).all()
-    assert (raised.diff() >= 0).all()
-    assert raised[-5] > confidence[-5]
+def test_checks_raise_the_confidence_and_keep_the_order_of_the_images():
+    confidence, cautious = torch.linspace(0.2, 0.99, 50), torch.linspace(0.2, 0.6, 50)
+    raised = after_checks(confidence, cautious, 0.7)
+    assert torch.equal(after_checks(confidence, cautious, 0.02), cautious)
+    assert (raised > confidence).all()
+    assert (raised.diff() > 0).all()
 
 
 def test_the_confidences_expect_the_errors_that_are_left_after_the_hard_cases():

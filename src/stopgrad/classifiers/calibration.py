@@ -18,8 +18,10 @@ LEAST_SLOPE = 0.1
 """Keeps the order of the images, even if the labels show no skill."""
 TYPICAL_LEAD = 0.02
 """Chosen images are typical ones. They are right as often as other images whose lead is so much larger."""
-USUAL_CHECKS, STEEPER = 0.05, 1.1
-"""The `checked_share` that the first chosen labels have, and by how much all of it raises the log-odds."""
+USUAL_CHECKS, MOSTLY_HARD = 0.05, 0.15
+"""The `checked_share` of the first chosen labels, and that from which the labels are mostly hard cases."""
+EASIER = 0.4
+"""The odds of an error in an unchecked image, relative to a hard case with the same lead."""
 
 
 def usual_prior(classes: int, unnamed: float = 0) -> tuple[float, float]:
@@ -97,18 +99,17 @@ def checked_share(labelled: Tensor, others: Tensor) -> float:
     found, part = float((1 - labelled).sum()), len(labelled) / (len(labelled) + len(others))
     expected = max(found + float((1 - others).sum()), 1e-9)
     by_chance = part * expected + 2 * math.sqrt(part * (1 - part) * expected)
-    return max(0, (found - by_chance) / ((1 - part) * expected) - USUAL_CHECKS)
+    return max(0, (found - by_chance) / ((1 - part) * expected))
 
 
-def after_checks(confidence: Tensor, checked: float) -> Tensor:
-    """Raise the confidence (N,) in the images that are left once the share ``checked`` of errors is found.
+def after_checks(confidence: Tensor, cautious: Tensor, checked: float) -> Tensor:
+    """Return the confidence (N,) in the images that are left once the share ``checked`` of errors is found.
 
-    The curve comes from the labels, which are then the hard cases. The other images were never in doubt under
-    any of the earlier fits, and are right more often than a hard case with the same lead.
+    At first it is the ``cautious`` (N,) one. Later the labels, which have set the ``confidence`` (N,), are
+    the hard cases. The other images were in doubt under none of the earlier fits, and are right more often.
     """
-    if not checked:
-        return confidence
-    return confidence.maximum(torch.sigmoid((1 + STEEPER * checked) * confidence.logit()))
+    raised = confidence / (confidence + EASIER * (1 - confidence))
+    return cautious.lerp(raised, float(np.interp(checked, (USUAL_CHECKS, MOSTLY_HARD), (0, 1))))
 
 
 def probabilities(scores: Tensor, confidence: Tensor) -> Tensor:

@@ -34,8 +34,6 @@ WRONG = 0.9
 """The confidence in another class above which a label is doubtful."""
 FEWEST_WITNESSES = 5
 """Labels that a class needs before one is doubted. Chosen images differ from each other on purpose."""
-MOSTLY_HARD = 0.1
-"""The `checked_share` from which an unfamiliar image of the folder keeps its confidence."""
 
 
 class Fit(NamedTuple):
@@ -84,9 +82,7 @@ class Fit(NamedTuple):
         """
         confidence = self.confidence(lead(scores))
         checked = checked_share(self.held_out_confidence, confidence[torch.from_numpy(self.left_out < 0)])
-        confidence = after_checks(confidence, checked)
-        cautious = halved(confidence, unfamiliar, len(self.model.classes))
-        return cautious.lerp(confidence, min(1, checked / MOSTLY_HARD))
+        return after_checks(confidence, halved(confidence, unfamiliar, len(self.model.classes)), checked)
 
 
 def fit_classes(
