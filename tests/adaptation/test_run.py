@@ -80,18 +80,19 @@ def test_the_frozen_networks_score_is_that_of_timm(run, stripes, sources):
     assert Run(run).summary["published"]["frozen"]["score"] == pytest.approx(expected)
 
 
-def test_a_wrong_guess_is_announced_and_labels_overrule_it(stripes, sources, tmp_path, monkeypatch):
+def test_a_wrong_guess_is_announced_and_labels_overrule_it(stripes, sources, tmp_path, monkeypatch, caplog):
     """Turned stripes could be from the same folder, but they belong to another class."""
     data = {"name": str(stripes), "rules": 2}  # on so few images, the guess depends on which are held out
     monkeypatch.setattr("stopgrad.adaptation.sources.LOOKED_AT", 256)
     monkeypatch.setattr(results, "_about", Mock(wraps=results._about))
     checked = sg.adapt(data, tmp_path, sources=sources[1:], views=4, brief=True)
-    assert (checked["adapted"]["ignored"], checked["knn"]) == ([], 1)
+    assert (checked["adapted"]["ignored"], checked["knn"]) == (["flip"], 1)  # a flip changes no class
+    assert "guessed not to matter in these images: rotation and flip" in caplog.text
     features, fitted, *rest = results._about.call_args.args
     fitted.about["chosen"]["views"] = "both"
     fitted.about["chosen_by"] = "rule"
     guessed = results._about(features, fitted, *rest)
-    assert "rotation" in guessed["ignored"]
+    assert guessed["ignored"] == ["flip"]
     (tmp_path / "summary.json").write_text(json.dumps(checked | {"adapted": guessed}), "utf-8")
     assert "if that is wrong, add --ignore none" in checked._repr_html_()
 

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 import stopgrad as sg
-from stopgrad import errors
+from stopgrad._utils import paths
 from stopgrad._utils.paths import check_name
 from stopgrad.data.files import storage
 from stopgrad.data.files.receipts import Receipt
@@ -123,9 +123,9 @@ FORBIDDEN = {"a?.csv": "'?'", "x*/a.csv": "'*'", r"C:\12:30.csv": "':'", "nul.cs
 
 
 def test_names_that_windows_forbids(monkeypatch):
-    monkeypatch.setattr(errors, "sys", SimpleNamespace(platform="linux"))
+    monkeypatch.setattr(paths, "sys", SimpleNamespace(platform="linux"))
     check_name("a?.csv")
-    monkeypatch.setattr(errors, "sys", SimpleNamespace(platform="win32"))
+    monkeypatch.setattr(paths, "sys", SimpleNamespace(platform="win32"))
     for name in ALLOWED:
         check_name(name)
     for name, why in FORBIDDEN.items():
@@ -146,7 +146,7 @@ def test_names_that_windows_forbids(monkeypatch):
     ],
 )
 def test_such_a_name_is_refused_before_anything_is_read(job, out, monkeypatch):
-    monkeypatch.setattr(errors, "sys", SimpleNamespace(platform="win32"))
+    monkeypatch.setattr(paths, "sys", SimpleNamespace(platform="win32"))
     with pytest.raises(UsageError, match="Windows forbids"):
         getattr(sg, job)("missing", out=out)
     assert not os.listdir()

@@ -46,7 +46,13 @@ PIXELS = np.random.default_rng(0).integers(0, 120, (48, 20, 20, 3), np.uint8)
 PIXELS[0::2, ::4] += 130
 PIXELS[1::2, :, ::4] += 130
 DATASET = TensorDataset(torch.from_numpy(PIXELS).permute(0, 3, 1, 2) / 255, torch.from_numpy(LABELS))
-ADAPT = {"sources": [{"weights": "patches", "size": 16}], "width": 8, "views": 1, "quiet": True}
+ADAPT = {
+    "sources": [{"weights": "patches", "size": 16}],
+    "width": 8,
+    "views": 1,
+    "ignore": "none",
+    "quiet": True,
+}
 TRAIN = {"epochs": 2, "projector": {"hidden": [16], "out": 8}, "precision": "fp32", "quiet": True}
 SET_BY_IMPORTS = ("TORCHINDUCTOR_CACHE_DIR", "KMP_")
 """torch and scikit-learn set these variables when they are first imported."""

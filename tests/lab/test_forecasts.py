@@ -72,7 +72,7 @@ def test_the_command_stores_forecasts_and_outcomes_once(tmp_path, monkeypatch, c
     monkeypatch.setattr(command, "product", lambda *_: [("linear", "naive")])
     monkeypatch.setattr(normalised, "SEEDS", {})
     scale = SimpleNamespace(images="some")
-    monkeypatch.setattr("stopgrad.lab.ledger.scale.Scale.found", lambda _: scale)
+    monkeypatch.setattr("stopgrad.lab.ledger.scale.Scale.found", lambda _, own_splits: scale)
     arguments = ["--data-dir", str(tmp_path), "--store", str(tmp_path / "store")]
     for _ in range(2):
         assert command.main(arguments) == 0

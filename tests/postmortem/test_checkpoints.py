@@ -449,7 +449,7 @@ def test_probe_measures_the_same_features(channels, tmp_path, draw, stopgrad, qu
     ("a.pt", ["--data", "images"], "for another library's checkpoint, add --model"),
     ("a.pt", ["--model", NARROW], "--model: needs --data"),
     ("a.pt", ["--model", NARROW, "--data", "images", "--image-size", SIZE], "has no labels"),
-    ("images", ["--model", NARROW, "--data", "images"], "--model is only for the checkpoint"),
+    ("images", ["--model", NARROW, "--data", "images"], "model: is only for the checkpoint"),
     ("images", ["--image-size", SIZE], "--image-size: only for a checkpoint"),
 ])  # fmt: skip
 def test_probe_says_what_a_checkpoint_needs(path, flags, words, tmp_path, folder, stopgrad, monkeypatch):

@@ -100,7 +100,8 @@ def test_the_page_of_a_folder_is_that_of_the_worst(tmp_path, rng, command):
     words = words_of((tmp_path / "page.html").read_text())
     assert "b.npy" in words
     assert "a.npy" not in words
-    assert f"2 in {tmp_path}" in words
+    assert tmp_path.name in words.partition("2 in ")[2].split()[0]
+    assert str(tmp_path) not in words
     assert f"page        {tmp_path / 'page.html'}" in out
 
 

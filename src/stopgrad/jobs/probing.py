@@ -98,7 +98,7 @@ def _of_checkpoint(path: str | Path, model: str, data: Data, size: int | None, d
     """Evaluate the encoder of another library's checkpoint, on images that are prepared as by `diagnose`."""
     local_input(path)
     if not Path(path).is_file():
-        raise UsageError(f"{path}: no such file; --model is only for the checkpoint of another library")
+        raise UsageError(f"model: is only for the checkpoint of another library, and {path} is no such file")
     asked = changes_of({"data": data}, {}).get("data", {})
     if not asked.keys() & {"name", "dir", "opened"}:
         raise UsageError("--model: needs --data, a folder of labelled images")

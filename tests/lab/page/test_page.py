@@ -297,12 +297,14 @@ def empty(experiment: Experiment) -> Row:
     return Row(experiment, None, frozenset("1"), {arm.name: {} for arm in experiment.arms})
 
 
-def test_every_experiment_has_a_section_and_a_line_and_only_theory_is_drawn_without_trials(monkeypatch):
+def test_every_experiment_has_a_section_and_a_line_and_no_empty_figure_without_trials(monkeypatch):
     sketch = EXPERIMENTS["tian2021-fig4"].figure()  # for all: `test_figures.py` draws each
     monkeypatch.setattr(html, "_sketch", lambda figure: sketch)
     rows = [empty(experiment) for experiment in EXPERIMENTS.values()]
     page, text = html.render(rows), markdown.render(rows)
-    assert page.count('class="plot"') == sum(e.figure is not None for e in EXPERIMENTS.values())
+    only_the_papers = [e for e in EXPERIMENTS.values() if e.figure is None and not e.arms and e.paper_numbers]
+    of_theory = [e for e in EXPERIMENTS.values() if e.figure is not None]
+    assert page.count('class="plot"') == len(of_theory) + len(only_the_papers)
     for name in EXPERIMENTS:
         assert f'<section id="{name}">' in page
         assert text.count(f"\n### {name}\n") == 1
