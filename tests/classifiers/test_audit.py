@@ -143,12 +143,12 @@ def calibrated(count, seed=0):
 
 def test_the_hard_images_are_checked_first_and_the_estimate_of_the_work_is_near():
     truth, labels, predicted, confidence = calibrated(8000)
-    first = Checking(labels, predicted, confidence, 0.99).figures()
+    planned = Checking(labels, predicted, confidence, 0.99)._plan  # this classifier learns nothing
     work, stages = finished(truth, labels, predicted, confidence, 0.99)
     assert (stages[0], stages[-1]) == (CHECK, AUDIT)
     assert (work.delivered == truth).mean() >= work.figures()["at_least"] >= 0.99
     assert work.figures()["text"] == "at least 99 % right, with 95 % confidence"
-    assert work.labels.known.sum() == pytest.approx(first["to_check"] + first["to_audit"], rel=0.25)
+    assert work.labels.known.sum() == pytest.approx(sum(planned), rel=0.25)
     assert work.labels.known.sum() < 1700
 
 
@@ -242,3 +242,15 @@ def test_the_confidences_expect_the_errors_that_are_left_after_the_hard_cases():
         expected += work.chance_wrong.sum()
         wrong += (work.delivered != truth).sum()
     assert 0.7 < expected / wrong < 1.5
+
+
+def test_the_estimate_of_the_checks_allows_for_learning_unless_every_image_is_needed():
+    truth, labels, predicted, confidence = calibrated(8000)
+
+    def share_of_the_plan(known, goal):
+        work = Checking(answered(labels, np.arange(known), truth), predicted, confidence, goal)
+        return work.figures()["to_check"] / work._plan[0]
+
+    assert 0.2 < share_of_the_plan(50, 0.99) < 0.4
+    assert 0.9 < share_of_the_plan(4000, 0.99) <= 1
+    assert share_of_the_plan(50, 1) > 0.99

@@ -111,13 +111,14 @@ class Checking:
         """Return the statement about the table, and the work that is left."""
         at_least = 1 - self._most_errors / len(self.predicted)
         checks, draws = self._plan
+        audited = 0 if self._draws is None else len(self._draws.pool)
         return TableFigures(
             goal=self.goal,
             at_least=at_least,
             text=f"at least {_rounded_down(at_least)} % right, with {100 * (1 - RISK):g} % confidence",
             stage=self.stage,
-            audited=0 if self._draws is None else len(self._draws.pool),
-            to_check=checks,
+            audited=audited,
+            to_check=checks if audited else self._with_learning(checks),
             to_audit=draws,
         )
 
@@ -141,6 +142,15 @@ class Checking:
             audit = FixedTable.begin(self.labels, self.predicted, audit)
         more = min(count, self._plan[1]) - len(audit.waiting(self.labels))
         return audit.draw(self.labels, max(more, 0), random)
+
+    def _with_learning(self, checks: int) -> int:
+        """Return how many of the planned ``checks`` will be needed, since each also teaches the classifier.
+
+        The odds that an image needs a check fall about with the square root of the number of labels.
+        """
+        known, left = int(self.labels.known.sum()), int(self.labels.open.sum())
+        fewer = checks * math.sqrt((1 + known) / (1 + known + checks))
+        return checks and min(checks, math.ceil(fewer / (fewer + left - checks) * left))
 
     @property
     def _allowed(self) -> int:
