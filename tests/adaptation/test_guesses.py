@@ -17,6 +17,9 @@ from stopgrad.adaptation.guesses import SYMMETRIES, LabelledPart, contradicted
 from stopgrad.data.invariances import ignoring, keeping, named_in, symmetries_in
 from stopgrad.data.sources import ArrayPart
 from stopgrad.data.views import preset
+from stopgrad.jobs.inputs import Inputs
+from stopgrad.jobs.labelling.labelling import Labelling
+from stopgrad.label_page.background import Background
 from stopgrad.runs.loading import load_run
 from stopgrad.stored.run import Run
 from stopgrad.training.finetuning.comparison import Comparison
@@ -177,3 +180,21 @@ def test_content_in_a_guessed_border_gets_no_confidence_until_the_border_is_drop
     for run in ("refitted", "tuned", "tuned/small-network"):
         assert not any(load_run(Path(run)).embedder.resize.trim)
     assert share_right("refitted", saved(dots(60), "data") | truth, labels) == 1
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(("classes", "is_new"), [("abab", True), ("aabb", False)])
+def test_the_button_makes_a_run_only_if_the_labels_contradict_a_guess(classes, is_new, monkeypatch):
+    truth = saved(letters("mirrored", 120), "letters")
+    assert "flip" in sg.adapt("letters", "first", **BRIEF)["adapted"]["ignored"]
+    rows = [("id", "label"), *zip(list(truth)[:48], classes * 12, strict=True)]
+    Path("labels.csv").write_text("\n".join(map(",".join, rows)), "utf-8")
+    background = Background(
+        Labelling.open(Inputs.open("first", None, "labels.csv", "cpu")), Path("classes.csv")
+    )
+    monkeypatch.setattr(Background, "_in_process", lambda self, title, call, meanwhile: call())
+    background._improve_encoder()
+    assert background.failure is None
+    assert background.work.folder.name == ("first-refit1" if is_new else "first")
+    assert ("flip" in Run(background.work.folder).summary["adapted"]["ignored"]) != is_new
+    assert ("contradict none" in background.improved["says"]) != is_new

@@ -14,7 +14,13 @@ from PIL import Image
 from playwright.sync_api import expect
 
 KINDS = ("red", "=1+1", "<img src=x>")
-STOPGRAD = [sys.executable, "-m", "stopgrad"]
+WITH_A_WRONG_GUESS = """
+from stopgrad import cli
+from stopgrad.label_page import background
+background.has_wrong_guess = lambda _: True  # so that "Improve the encoder" makes a run
+cli.main()
+"""
+STOPGRAD = [sys.executable, "-c", WITH_A_WRONG_GUESS]
 LONG = 600_000  # ms for the work in the background
 expect.set_options(timeout=60_000)
 

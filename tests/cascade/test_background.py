@@ -183,7 +183,8 @@ def test_the_button_is_obeyed_while_a_table_is_being_written(idle, monkeypatch):
     assert idle.progress()["classified"] == {"labels": 3}
 
 
-def test_an_improved_encoder_needs_no_second_cheap_pass(idle):
+def test_an_improved_encoder_needs_no_second_cheap_pass(idle, monkeypatch):
+    monkeypatch.setattr("stopgrad.label_page.background.has_wrong_guess", lambda _: True)
     idle.work.record.save({row: Entry("abc"[row % 3], "chosen") for row in range(2, 24)}, {})
     rows, old = np.arange(150), idle.work.supply.cheap
     idle.background._improve_encoder()
@@ -353,6 +354,7 @@ def test_the_page_goes_on_with_the_better_run_and_all_labels(idle, monkeypatch, 
     monkeypatch.setattr(Improvement, "of", lambda *_: Improvement(refits=True, finetunes=True))
     monkeypatch.setattr(Background, "_in_process", lambda self, title, call, meanwhile: call())
     monkeypatch.setattr(Comparison, "matches", is_better)
+    monkeypatch.setattr("stopgrad.label_page.background.has_wrong_guess", lambda _: True)
 
     def briefly(*arguments, time, **named):
         assert time == 480

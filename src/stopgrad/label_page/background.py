@@ -24,12 +24,19 @@ from stopgrad.jobs.classifying.classify import classify
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inference.cascade import LARGE
 from stopgrad.jobs.inputs import Data, Inputs
-from stopgrad.jobs.labelling._improvement import REFITTED, replace_run
+from stopgrad.jobs.labelling._improvement import GUESSES_HOLD, REFITTED, replace_run
 from stopgrad.jobs.labelling._new_run import NewRun
 from stopgrad.jobs.labelling._pool import Task
 from stopgrad.jobs.labelling.checks import Forecast
 from stopgrad.jobs.labelling.commands import beside, out_for
-from stopgrad.jobs.labelling.improving import compared, discard, finetuning, improvement_of, refitting
+from stopgrad.jobs.labelling.improving import (
+    compared,
+    discard,
+    finetuning,
+    has_wrong_guess,
+    improvement_of,
+    refitting,
+)
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.jobs.labelling.sampler import Question, SharesEstimate
 from stopgrad.jobs.tables import check_result
@@ -288,9 +295,11 @@ class Background:
             is_better, headline = self._make(*finetuning(self.work), made)
             says.append(headline)
         if steps and steps.refits and not is_better:
-            self._make(*refitting(self.work), made)
-            says.append(REFITTED)
-            is_better = True
+            with DEVICE.for_background():
+                is_better = has_wrong_guess(self.work)
+            says.append(REFITTED if is_better else GUESSES_HOLD)
+            if is_better:
+                self._make(*refitting(self.work), made)
         before = self.work
         if not is_better:
             return {"says": " ".join([*says, f"Still using {before.folder}."]), "runs": []}

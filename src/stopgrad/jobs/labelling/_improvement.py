@@ -20,13 +20,15 @@ MINUTES = 8
 """The time limit of the fine-tuning."""
 FEWEST_IMAGES = 2000
 """Size of a folder from which an adapted encoder teaches a small network."""
-REFITTED = "The encoder's last layer was solved again with your labels."
+REFITTED = "Your labels contradict a guess of the encoder, so it was made again without it."
+GUESSES_HOLD = "Your labels contradict none of the encoder's guesses."
 
 
 class Improvement(NamedTuple):
     """Which commands may run. `finetune` comes first, while labels can still be set aside to test it.
 
-    `refit` runs unless a network is delivered.
+    Unless a network is delivered, `refit` drops the guesses that the labels contradict. Without such a guess
+    it does not run, because the classifier gains nothing from it.
     """
 
     refits: bool
@@ -42,12 +44,15 @@ class Improvement(NamedTuple):
     def says(self) -> str:
         """The time and the steps, which the page shows before it starts."""
         if not self.finetunes:
-            return "Usually less than a minute: the encoder's last layer is solved again with your labels."
+            return (
+                "Usually less than a minute: your labels test the encoder's guess that flips, turns or a "
+                "border do not matter. If it is wrong, the encoder is made again, which takes longer."
+            )
         if not self.refits:
             return f"About {MINUTES} minutes: the network is trained further with your labels."
         return (
             f"About {MINUTES} minutes: a small, fast network learns your classes. If it does not match the "
-            "present encoder, that one's last layer is solved again with your labels instead."
+            "present encoder, that one stays, without any guess that your labels contradict."
         )
 
 

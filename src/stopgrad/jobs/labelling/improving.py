@@ -9,6 +9,8 @@ from pathlib import Path
 from typing import Any
 
 from stopgrad import jobs
+from stopgrad.adaptation.late_labels import LateLabels
+from stopgrad.adaptation.readapt import wrong_guesses
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.labelling._improvement import Improvement, finetuned
@@ -23,6 +25,12 @@ def improvement_of(work: Labelling) -> Improvement | None:
     if not isinstance(source, ImageSource) or not source.own or folder_of(source.settings) is None:
         return None
     return Improvement.of(source.loaded.learner is None, len(work.record.ids), work.inputs.has_objects)
+
+
+def has_wrong_guess(work: Labelling) -> bool:
+    """Return whether the labels contradict a flip, turn or border that the run ignores."""
+    loaded = work.source.loaded
+    return bool(wrong_guesses(loaded, [LateLabels.read(loaded, work.record).examples()]))
 
 
 def refitting(work: Labelling) -> tuple[Path, Callable[[], None]]:
