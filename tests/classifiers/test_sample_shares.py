@@ -69,16 +69,25 @@ def test_a_slide_without_labels_gets_the_width_that_the_others_call_for():
         levels.append(width(slides.estimated(known))[0])
     assert 2 * levels[0] < levels[1]
     assert width(alike.estimated(known, unfamiliar=alike.samples == 0))[0] > 2 * levels[0]
+    alike.truth[:250], alike.scores[:250] = (
+        0,
+        (0, 0.3, 0),
+    )  # a new kind, which resembles another class a little
+    found = alike.estimated(known)
+    assert found.high[0, 0] >= (alike.truth[:500] == 0).mean() > 2 * found.value[0, 0]
 
 
 def test_random_labels_correct_their_slide_and_others_do_not():
-    slides = Slides(leans=0)
-    slides.scores[:2000, 0] += 1.2
-    known = slides.places < 100
-    drawn, chosen, confirmed = (slides.estimated(known, asked) for asked in (DIRECTED, CHOSEN, CONFIRMED))
-    errors = [abs(found.value - slides.shares)[0, 0] for found in (drawn, chosen, confirmed)]
-    assert errors[0] < 0.06 < 0.2 < min(errors[1:])
-    assert holds(drawn, slides.shares)[0].all()
+    errors, right = [], []
+    for seed in range(10):
+        slides = Slides(leans=0, count=6, seed=seed)
+        slides.scores[:2000, 0] += 1.2
+        each = [slides.estimated(slides.places < 100, asked) for asked in (DIRECTED, CHOSEN, CONFIRMED)]
+        errors.append([abs(found.value - slides.shares)[0, 0] for found in each])
+        right.append(holds(each[0], slides.shares)[0])
+    drawn, *others = np.mean(errors, axis=0)
+    assert drawn < 0.06 < 0.2 < min(others)
+    assert np.mean(right) >= 0.9
 
 
 def test_confirming_the_right_ones_in_bulk_shows_no_skill():

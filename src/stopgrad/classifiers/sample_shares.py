@@ -39,10 +39,16 @@ ODD = 0.05
 """The share of samples that have the highest level, whatever the labels of the others show."""
 STRANGE = (0.25, 0.5)
 """Between these shares of unfamiliar images, the chance that a sample has the highest level rises to 1."""
+WEAK = (0.15, 0.45)
+"""The same for how far a sample's best scores fall short of the usual ones, as with a new kind of tissue."""
+FLOOR = 0.02
+"""The part of each image's probability that all classes share, so that no class is ruled out."""
 SHARPNESS = np.geomspace(0.5, 32, 25)
 """The factors of the scores that a calibration chooses among."""
 STEPS = 4
 """Of the adjustment to a sample's own shares. More would also follow the errors of the probabilities."""
+DECIDED = 4
+"""The power of the probabilities for the estimate itself. Cautious ones would pull all shares together."""
 AT_ONCE = 2000
 """Most samples whose corrections are in memory together."""
 _BEFORE_LABELS = softmax(-0.5 * (np.log(LEVELS / USUAL) / SPREAD) ** 2)
@@ -153,20 +159,22 @@ def sample_shares(
     elif not has_labels.all():  # no label tells how samples differ
         levels[~has_labels] = _HIGHEST
     drawn = labels.blind & np.isin(np.arange(len(samples)), within.rows)
-    levels = _with_strange(levels, unfamiliar[~labels.known], samples[~labels.known])
+    if (rest := ~labels.known).any():
+        levels = _with_strange(levels, unfamiliar[rest], scores[rest], scores[rest], samples[rest])
     return _Folder(labels, samples, drawn, levels).shares(chances, counted)
 
 
 def shares_without_labels(
-    model: Model, chances: Floats, unfamiliar: Mask, samples: Ints, counted: Mask
+    model: Model, scores: Floats, chances: Floats, unfamiliar: Mask, samples: Ints, counted: Mask
 ) -> SampleShares:
-    """Do `sample_shares` for a ``model`` of other images, from its probabilities (N, T)."""
-    scores = model.scores(model.vectors_of(model.anchors))
-    usual = probabilities(scores, model.confidence(lead(scores))).mean(0).numpy()
+    """Do `sample_shares` for a ``model`` of other images, from its scores and probabilities (N, T)."""
+    own = model.scores(model.vectors_of(model.anchors))
+    usual = probabilities(own, model.confidence(lead(own))).mean(0).numpy()
     levels = np.tile(_HIGHEST if is_untested(model) else _BEFORE_LABELS, (samples.max() + 1, 1))
     labels = Labels.of({}, len(samples))
-    folder = _Folder(labels, samples, labels.known, _with_strange(levels, unfamiliar, samples))
-    return folder.shares(_with_own_shares(chances, samples, usual), counted)
+    levels = _with_strange(levels, unfamiliar, scores, own.numpy(), samples)
+    folder = _Folder(labels, samples, labels.known, levels)
+    return folder.shares(_versions(chances, samples, usual), counted)
 
 
 def draw_directed(labels: Labels, lots: Floats, samples: Ints, shares: SampleShares, count: int) -> Ints:
@@ -186,24 +194,28 @@ def draw_directed(labels: Labels, lots: Floats, samples: Ints, shares: SampleSha
 
 
 def _calibrated(scores: Floats, tested: Tested, labels: Labels, samples: Ints) -> tuple[Floats, Floats]:
-    """Return the probabilities (N, T) of the classes, and those of the levels (K,)."""
+    """Return both `_versions` of the classes' probabilities, and those of the levels (K,)."""
     scores, truth = scores.astype(np.float32), labels.index[tested.rows]
     scores[tested.rows] = tested.scores
     chances = softmax(_sharpness(tested.scores, truth) * scores, axis=1)
-    chances = _with_own_shares(chances, samples, chances.mean(0))
+    chances = _versions(chances, samples, chances.mean(0))
     if len(truth) < FEWEST:
         return chances, _HIGHEST
     own, evidence = np.unique(samples[tested.rows], return_inverse=True)[1], np.log(_BEFORE_LABELS)
-    for number, column in enumerate(chances[tested.rows].T):
+    for number, column in enumerate(chances[1, tested.rows].T):
         found, others = (_binned(column, own, which) for which in (truth == number, truth != number))
         evidence += np.log(_likelihood(found, others) @ _priors().T).sum(0) / 2  # an error is in two classes
     return chances, (1 - ODD) * softmax(evidence) + ODD * _HIGHEST
 
 
-def _with_strange(levels: Floats, unfamiliar: Mask, samples: Ints) -> Floats:
-    """Raise the levels (G, K) of samples with many unfamiliar images, such as those of another stain."""
-    strange, sizes = (np.bincount(samples, one, len(levels)) for one in (unfamiliar, None))
-    chance = np.interp(strange / sizes.clip(min=1), STRANGE, (0, 1))[:, None]
+def _with_strange(levels: Floats, unfamiliar: Mask, scores: Floats, usual: Floats, samples: Ints) -> Floats:
+    """Raise the levels (G, K) of samples with many unfamiliar images, or with scores below the ``usual``."""
+    short = 1 - scores.max(1) / max(usual.max(1).mean(), 1e-9)
+    strange, weak, sizes = (np.bincount(samples, one, len(levels)) for one in (unfamiliar, short, None))
+    sizes = sizes.clip(min=1)[:, None]
+    chance = np.maximum(
+        np.interp(strange[:, None] / sizes, STRANGE, (0, 1)), np.interp(weak[:, None] / sizes, WEAK, (0, 1))
+    )
     return np.asarray((1 - chance) * levels + chance * _HIGHEST)
 
 
@@ -211,6 +223,13 @@ def _sharpness(scores: Floats, truth: Ints) -> float:
     """Return the factor of held-out scores (L, T) whose softmax fits the labels (L,): temperature scaling."""
     fits = [log_softmax(one * scores, axis=1)[np.arange(len(truth)), truth].sum() for one in SHARPNESS]
     return float(softmax(np.array(fits) - np.log(SHARPNESS / 4) ** 2) @ SHARPNESS)
+
+
+def _versions(chances: Floats, samples: Ints, usual: Floats) -> Floats:
+    """Return probabilities (2, N, T): nearly decided ones for the estimate, and those for its interval."""
+    decided = chances**DECIDED
+    cautious = (1 - FLOOR) * _with_own_shares(chances, samples, usual) + FLOOR / len(usual)
+    return np.stack([decided / decided.sum(1, keepdims=True), cautious])
 
 
 def _with_own_shares(chances: Floats, samples: Ints, usual: Floats) -> Floats:
@@ -278,8 +297,9 @@ class _Folder(NamedTuple):
     drawn: Mask
     levels: Floats
 
-    def shares(self, chances: Floats, counted: Mask) -> SampleShares:
-        """Return the shares of the ``counted`` (T,) classes, from the probabilities (N, T)."""
+    def shares(self, versions: Floats, counted: Mask) -> SampleShares:
+        """Return the shares of the ``counted`` (T,) classes, from the `_versions` of the probabilities."""
+        decided, chances = versions
         index, sizes = self.labels.index, np.bincount(self.samples)[:, None]
         are_counted, chance_counted = self.labels.known & counted[index], chances @ counted
         value, low, high = np.full((3, len(sizes), len(counted)), np.nan)
@@ -288,7 +308,7 @@ class _Folder(NamedTuple):
             others = sizes - own[:, [0, 2, 1]]
             if not counted.all():
                 others = self._images(are_counted & (index != number), chance_counted - chances[:, number])
-            value[:, number] = own[:, 0]
+            value[:, number] = self._images(index == number, decided[:, number])[:, 0]
             low[:, number] = own[:, 1] / np.maximum(own[:, 1] + others[:, 2], 1e-9)
             high[:, number] = 1 - others[:, 1] / np.maximum(own[:, 2] + others[:, 1], 1e-9)
         total = np.nansum(value, axis=1, keepdims=True)

@@ -84,4 +84,6 @@ def estimated(
     if predictions.held is not None:
         return sample_shares(labels, predictions.held, scores.numpy(), unfamiliar, samples, counted)
     chances = probabilities(scores, torch.tensor(predictions.columns["confidence"]))
-    return shares_without_labels(predictions.model, chances.numpy(), unfamiliar, samples, counted)
+    return shares_without_labels(
+        predictions.model, scores.numpy(), chances.numpy(), unfamiliar, samples, counted
+    )
