@@ -70,6 +70,7 @@ nav:
       - guides/classify.md
       - guides/accuracy.md
       - guides/checking.md
+      - guides/shares.md
       - guides/results.md
       - guides/finetune.md
       - guides/shift.md
@@ -125,6 +126,7 @@ nav:
       - measurements/few_labels.md
       - measurements/map.md
       - measurements/checking.md
+      - measurements/shares.md
       - measurements/shift.md
       - measurements/landsat.md
       - measurements/adapt.md

@@ -3,6 +3,7 @@
     python docs/pictures.py cascade classes.csv
     python docs/pictures.py confidence classes.csv photos
     python docs/pictures.py intervals vectors.npz
+    python docs/pictures.py shares stroma before.csv after.csv all-labelled.csv
     python docs/pictures.py vectors vectors.npz
     python docs/pictures.py collapse runs/broken runs/healthy
 
@@ -94,6 +95,23 @@ def intervals(path: str) -> None:
     axis.legend(loc="lower right", frameon=False)
 
 
+def shares(name: str, before: str, after: str, labelled: str) -> None:
+    """Draw a class's share of each subfolder from three tables of `--counts`. The last is the truth."""
+    tables = [pd.read_csv(path).set_index(["by", "class", "name"]) for path in (before, after, labelled)]
+    *estimates, truth = (100 * table.sort_index().loc["subfolder", name] for table in tables)
+    _, axis = plt.subplots(figsize=(7.5, 3))
+    places = np.arange(len(truth))
+    for table, side, colour, label in zip(
+        estimates, (-0.15, 0.15), (ORANGE, BLUE), ("before", "after directed labels"), strict=True
+    ):
+        reach = [table["share"] - table["low"], table["high"] - table["share"]]
+        axis.errorbar(places + side, table["share"], reach, fmt="o", color=colour, label=label)
+    axis.hlines(truth["share"], places - 0.35, places + 0.35, color="black", label="true share")
+    axis.set_xticks(places, truth.index)
+    axis.set(ylabel=f"{name} in %")
+    axis.figure.legend(loc="outside upper right", ncols=3, frameon=False)
+
+
 def vectors(path: str) -> None:
     """Draw a t-SNE map, coloured by true class."""
     points, truth = read_vectors(path)
@@ -124,7 +142,7 @@ def collapse(broken: str, healthy: str) -> None:
 
 def main(name: str, *paths: str) -> None:
     """Draw one picture. Photographs become a JPEG, and charts a PNG with a small palette."""
-    pictures = {draw.__name__: draw for draw in (cascade, confidence, intervals, vectors, collapse)}
+    pictures = {draw.__name__: draw for draw in (cascade, confidence, intervals, shares, vectors, collapse)}
     plt.rcParams.update(STYLE)
     pictures[name](*paths)
     content = io.BytesIO()
