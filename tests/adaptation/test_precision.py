@@ -98,6 +98,15 @@ def test_a_run_that_moves_keeps_its_vectors_and_its_classifier(run, stripes, tmp
     assert held_out_vectors(head, cheap.of(cheap.complete(np.arange(90))))[1].sum() == len(head.ids)
 
 
+def test_the_images_of_the_cheap_head_are_recognised_after_a_move(run):
+    head = CheapHead.read(RunFolder(run))
+    spread = (head.fitted - head.bias).norm(dim=1).mean()
+    head = head._replace(fitted=head.bias + spread * torch.eye(16), held_out=head.held_out[:16])
+    noise = torch.nn.functional.normalize(torch.randn(16, 16, generator=torch.Generator().manual_seed(0)))
+    for moved, recognised in [(0.1, 16), (0.3, 0)]:
+        assert held_out_vectors(head, head.fitted + moved * spread * noise)[1].sum() == recognised
+
+
 def test_a_vector_does_not_depend_on_its_batch_or_order(run):
     images = np.random.default_rng(0).integers(0, 256, (11, 16, 16, 3), np.uint8)
     together = sg.embed(run, data=images, quiet=True).vectors
@@ -113,8 +122,11 @@ def test_copies_share_a_vector_however_each_was_rounded():
     assert next(store.blocks(records["key"])).ravel().tolist() == [1, 2, 1, 4]
 
 
-def test_images_that_differ_less_than_bfloat16_rounds_get_float32(sources, tmp_path, monkeypatch):
-    imitate(monkeypatch, bf16=True)
+@pytest.mark.parametrize("made_with_bf16", [True, False])
+def test_images_that_differ_less_than_bfloat16_rounds_get_float32(
+    made_with_bf16, sources, tmp_path, monkeypatch
+):
+    imitate(monkeypatch, made_with_bf16)
     random = np.random.default_rng(0)
     images = random.integers(0, 250, (32, 32, 3), np.uint8) + random.integers(0, 2, (40, 32, 32, 3), np.uint8)
     sg.adapt(images, tmp_path / "run", sources=sources[:1], quiet=True, **SMALL)

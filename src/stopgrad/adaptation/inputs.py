@@ -92,7 +92,7 @@ class AdaptInputs:
                 focus = find_focus(data.train, given.resize)
                 if any(focus) and self._contradicted(["focus"], given.but(focus=focus)):
                     focus = NO_BORDER
-            if given.precision == "auto" and self._is_too_coarse():
+            if given.precision == "auto" and not self._suits_bf16():
                 given, self.given = given.but(precision="fp32"), self.given.but(precision="fp32")
                 for source in self._loaded.values():
                     self._ready(source)
@@ -188,10 +188,15 @@ class AdaptInputs:
         set_precision(source, frozen_precision(self.given.precision, self.fabric.device))
         return source.to(self.fabric.device)
 
-    def _is_too_coarse(self) -> bool:
-        """Whether a network would compute in bfloat16, and lose much of what tells these images apart."""
+    def _suits_bf16(self) -> bool:
+        """Whether the networks keep in bfloat16 what tells these images apart.
+
+        A machine that does not use it cannot find out, so its runs stay in float32 wherever they move.
+        """
+        if frozen_precision("auto", self.fabric.device) != "bf16":
+            return False
         here = [n for n, one in enumerate(self.found) if one.download is None or one.download.done]
-        return any(
+        return not any(
             source.precision == "bf16"
             and rounding(source, self.dataset.train, self.passes, self.given.resize) > MOST_ROUNDING
             for source in map(self._at_half, here)

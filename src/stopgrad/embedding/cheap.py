@@ -37,8 +37,9 @@ SHALLOW = ("1a1", "1c1", "2a1", "2c1", "2c2", "2c4")
 LAYERS = (*SHALLOW, "3a1", "3c1", "3c2", "3a3")
 """The layers of two stages of the network, and of three."""
 BATCH = 32
-ROUNDING = 0.06
-"""Share of the vectors' spread by which those of one image may differ, between float32 and bfloat16."""
+ROUNDING = 0.2
+"""Share of the vectors' spread by which those of one image may differ, between float32 and bfloat16. Those of
+satellite tiles differ by up to about 0.06."""
 
 
 class CheapHead(NamedTuple):
