@@ -35,14 +35,15 @@ CPU = torch.device("cpu")
 def adapted(folder: Path, work: Path, precision: str) -> Path:
     run = work / f"{folder.name}-{precision}"
     if not (run / "summary.json").exists():
-        sg.adapt(folder, run, choose_by="rule", precision=precision, brief=True, resume=True, quiet=True)
+        unlabelled = {"name": str(folder), "layout": "flat"}
+        sg.adapt(unlabelled, run, precision=precision, brief=True, resume=True, quiet=True)
     return run
 
 
 def accuracy(folder: Path, work: Path) -> list[object]:
     exact, half = (adapted(folder, work, precision) for precision in ("fp32", "bf16"))
     full, rounded, moved = (
-        sg.embed(run, work / f"{run.name}-{precision}.npz", folder, precision=precision, quiet=True)
+        sg.embed(run, work / f"{run.name}-{precision}.npz", part="all", precision=precision, quiet=True)
         for run, precision in ((exact, "fp32"), (half, "bf16"), (half, "fp32"))
     )
     truth, shares = np.array([Path(name).parent.name for name in full.ids]), []
