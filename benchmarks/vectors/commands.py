@@ -17,7 +17,7 @@ from tempfile import TemporaryDirectory
 import numpy as np
 
 from benchmarks import harness
-from stopgrad.stored.run import Run
+from stopgrad.runs.loading import load_run
 
 LABELS, TORCH = 100, "import torch"
 COMMANDS = ("classify", "search", "duplicates", "mistyped")
@@ -37,7 +37,7 @@ def call(words: list[object], source: Path, status: int = 0) -> None:
 
 
 def measured(run: Path, names: list[str], sources: list[Path], rounds: int, work: Path) -> list[list[object]]:
-    folder = Path(Run(run).settings["data"]["name"])
+    folder = Path(load_run(run, lazily=True).settings.data.name)  # where the images are now
     files = sorted(folder.glob("*/*"))
     labelled = random.Random(0).sample(files, LABELS)
     rows = "".join(f"{file.relative_to(folder).as_posix()},{file.parent.name}\n" for file in labelled)
