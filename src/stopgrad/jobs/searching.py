@@ -97,7 +97,7 @@ def search(
     Examples:
         >>> found = sg.search("runs/first", "photos/cats/0.jpg", count=5)  # doctest: +SKIP
         >>> found.table  # doctest: +SKIP
-        >>> found = sg.search("runs/first", ["photos/cats/0.jpg", "photos/cats/1.jpg"])  # doctest: +SKIP
+        >>> found = sg.search("runs/first", ["photos/cats/0.jpg", "photos/cats/2.jpg"])  # doctest: +SKIP
     """
     is_list = isinstance(image, list | tuple)
     examples = cast("Sequence[Picture]", image if is_list else [image])
