@@ -18,11 +18,10 @@ from tempfile import TemporaryDirectory
 
 import numpy as np
 import torch
-from PIL import Image
+from PIL import Image, ImageEnhance
 
 import stopgrad as sg
 from benchmarks.harness import load, machine, markdown, options, save
-from benchmarks.shift.changes import CHANGES
 from stopgrad.classifiers import choice
 from stopgrad.classifiers.classifier import fit_classes
 from stopgrad.classifiers.labels import ASKED, AUDITED, CHOSEN, CONFIRMED, DIRECTED, RANDOM, RESERVED, Labels
@@ -76,13 +75,20 @@ def divided(name, ids):
     return rows[kept], truth[rows[kept]], samples[kept], lamps
 
 
+def lit(image, lamp):
+    if lamp == "pale":
+        return ImageEnhance.Color(image).enhance(0.6)
+    values = np.asarray(image) / 255 * {"warm": (1.1, 1.0, 0.88), "dark": 0.75}[lamp]
+    return Image.fromarray((255 * values.clip(0, 1)).round().astype(np.uint8))
+
+
 def relight(folder, name, run, images):
     ids = np.load(folder / f"{name}.npz")["ids"]
     rows, _, samples, lamps = divided(name, ids)
     with TemporaryDirectory() as changed:
         for place in np.flatnonzero(np.isin(samples, list(lamps))):
             image = Image.open(Path(images) / ids[rows[place]]).convert("RGB")
-            CHANGES[lamps[samples[place]]](image).save(f"{changed}/{place:06}.png")
+            lit(image, lamps[samples[place]]).save(f"{changed}/{place:06}.png")
         sg.embed(run, f"{changed}/vectors.npz", changed, quiet=True)
         (folder / f"{name}.lamps").write_bytes(Path(changed, "vectors.npz").read_bytes())
 
