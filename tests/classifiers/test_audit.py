@@ -112,6 +112,45 @@ def test_the_table_keeps_its_classes_when_the_classifier_changes_or_they_are_ren
     assert audit.most_errors(merged) == audit.most_errors(labels)
 
 
+def test_two_rare_classes_can_swap_their_names():
+    truth = np.where(np.arange(3000) % 50 < 2, np.arange(3000) % 50 + 1, 0)
+    labels = answered(folder(3000, 0)[1], np.arange(200), truth)
+    audit = FixedTable.begin(labels, truth).draw(labels, 100, np.random.default_rng(0))
+    labels = answered(labels, audit.drawn, truth)
+    swapped = replace(labels, classes=("a", "c", "b"))
+    assert (audit.delivered(swapped, truth) == truth).all()
+    assert audit.most_errors(swapped) == audit.most_errors(labels)
+
+
+def test_finding_more_errors_than_the_bound_allows_ends_the_audit():
+    truth, labels, predicted, audit = audited(2000, 0, 600)
+    rows = np.flatnonzero(~labels.known)[: audit.most_errors(labels) + 1]
+    nearly, labels = (answered(labels, some, (truth + 1) % 3) for some in (rows[1:], rows))
+    assert audit.most_errors(nearly) == 0
+    work = Checking(labels, predicted, np.full(2000, 0.999), 0.99, audit)
+    assert (work.figures()["audited"], work.figures()["at_least"]) == (0, pytest.approx(labels.known.mean()))
+    assert work.with_draws(10, np.random.default_rng(0)).number == 1
+
+
+def test_images_of_a_class_that_was_named_after_the_audit_get_it_and_are_checked():
+    _, labels, predicted, audit = audited(2000, 0, 900)
+    first, *others = np.flatnonzero(~labels.known)[:31]
+    predicted[[first, *others]] = 3
+    later = answered(replace(labels, classes=(*CLASSES, "d")), [first], predicted)
+    work = Checking(later, predicted, np.full(2000, 0.9999), 0.99, audit)
+    assert (work.delivered == predicted).all()
+    assert work.figures()["at_least"] == pytest.approx(1 - (audit.most_errors(labels) - 1 + 30) / 2000)
+    assert set(work.likeliest_errors(30)) == set(others)
+
+
+def test_the_table_has_the_latest_classes_until_a_draw_is_answered():
+    truth, labels, predicted = folder(300, 30)
+    audit = FixedTable.begin(labels, predicted).draw(labels, 20, np.random.default_rng(0))
+    assert (Checking(labels, truth, np.full(300, 0.9), 0.9, audit).delivered == truth).all()
+    work = Checking(answered(labels, audit.drawn, truth), truth, np.full(300, 0.9), 0.9, audit)
+    assert work.figures()["kept"] == (work.delivered != truth).sum() > 20
+
+
 def test_all_audits_together_keep_the_risk():
     _, labels, predicted, audit = audited(300, 0, 5)
     assert FixedTable.begin(labels, predicted, FixedTable.begin(labels, predicted)).number == 0

@@ -72,6 +72,19 @@ def test_added_and_replaced_images_count_as_wrong_until_they_are_checked(finishe
     assert set(asked["chosen"]) == {f"{i}.png" for i in new}
 
 
+def test_an_older_table_does_not_set_back_the_audit_of_its_continuation(finished):
+    for _ in range(8):
+        figures = sg.suggest("run", 60, "next.csv", labels="labels.csv", accuracy=96, quiet=True)[
+            "this_table"
+        ]
+        if figures["stage"] == "done":
+            break
+        fill("next.csv", kind)
+    assert (
+        figures["audited"] == sum(row["asked"] == "audit" for row in read("next.csv")) > finished["audited"]
+    )
+
+
 def test_unanswered_draws_are_asked_again_and_few_labels_get_the_usual_choice(prepared):
     prepared(images("data", range(COUNT)), "run", workers=0)
     first = ask(labels=None)

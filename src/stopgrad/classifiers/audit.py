@@ -62,10 +62,14 @@ class AuditSample(NamedTuple):
         steps = np.where(self.wrong[:, None], RATIOS, (1 - RATIOS * chances) / (1 - chances))
         return np.append(0, logsumexp(np.log(steps).cumsum(0), axis=1, b=RATIO_WEIGHTS))
 
+    def rules_out(self, errors: int, risk: float) -> bool:
+        """Whether the draws have ever shown that fewer of the ``covered`` images have a wrong class."""
+        return bool(self.evidence(errors).max() >= -math.log(risk))
+
     def most_errors(self, risk: float) -> int:
         """Return the largest number of errors among the ``covered`` images that is not ruled out."""
         counts = range(1, int(self.covered.sum()) + 1)
-        return bisect_left(counts, -math.log(risk), key=lambda errors: self.evidence(errors).max())
+        return bisect_left(counts, True, key=lambda errors: self.rules_out(errors, risk))
 
 
 @dataclass(frozen=True, eq=False)
@@ -102,28 +106,38 @@ class FixedTable:
             return FIRST_SHARE * RISK
         return (1 - FIRST_SHARE) * RISK / (self.number * (self.number + 1))
 
-    def fixed(self, labels: Labels) -> Ints:
+    def fixed(self, labels: Labels, predicted: Ints | None = None) -> Ints:
         """Return the fixed classes (N,) as numbers of the labels' classes, or -1.
 
-        A class follows the labels that it had at the start, so that it can be renamed or merged. If many
-        of these labels have changed in another way, the question is another, and no class is fixed.
+        None is fixed if the question has become another: if many of the labels at the start have changed, or
+        if more errors are known than the draws allow. Nor is that of an image which is ``predicted`` (N,) as
+        a later class, since the answers so far may not have considered that class.
         """
-        at_start = (self.turns == 0) & (self.index >= 0) & labels.known
-        votes = np.zeros((len(self.classes), len(labels.classes)))
-        np.add.at(votes, (self.index[at_start], labels.index[at_start]), 1)
-        numbers = {name: number for number, name in enumerate(labels.classes)}
-        now = [
-            numbers.get(name, own.argmax() if own.any() else -1)
-            for name, own in zip(self.classes, votes, strict=True)
-        ]
-        fixed: Ints = np.array([*now, -1])[self.index]
+        numbers = self._numbers(labels)
+        fixed: Ints = numbers[self.index]
         at_start = (self.turns == 0) & (self.index >= 0)
         kept = (at_start & labels.known & (labels.index == fixed)).sum()
-        return fixed if kept >= KEPT * max(at_start.sum(), 1) else np.full_like(fixed, -1)
+        if kept < KEPT * max(at_start.sum(), 1) or self._compared(labels, fixed).rules_out(0, self.risk):
+            return np.full_like(fixed, -1)
+        return fixed if predicted is None else np.where(labels.known | np.isin(predicted, numbers), fixed, -1)
+
+    def _numbers(self, labels: Labels) -> Ints:
+        """Return the number that each class has among the labels' classes or -1, and -1 at the end.
+
+        A class whose labels have all left its name follows those that it had at the start. So it can be
+        renamed or merged.
+        """
+        named = {name: number for number, name in enumerate(labels.classes)}
+        numbers = np.array([*(named.get(name, -1) for name in self.classes), -1])
+        stays = self.index[labels.known & (labels.index == numbers[self.index])]
+        moved = (self.turns == 0) & (self.index >= 0) & labels.known & ~np.isin(self.index, stays)
+        for number in np.unique(self.index[moved]):
+            numbers[number] = np.bincount(labels.index[moved & (self.index == number)]).argmax()
+        return numbers
 
     def delivered(self, labels: Labels, predicted: Ints) -> Ints:
         """Return the classes (N,) of the table: the label, or the fixed class, or else the predicted one."""
-        fixed = self.fixed(labels)
+        fixed = self.fixed(labels, predicted)
         return np.where(labels.known, labels.index, np.where(fixed >= 0, fixed, predicted))
 
     def take(self, rows: Ints) -> "FixedTable":
@@ -148,24 +162,26 @@ class FixedTable:
         rows = self.drawn[self.drawn >= 0]
         return rows[labels.open[rows]]
 
-    def draws(self, labels: Labels) -> AuditSample:
-        """Compare the fixed classes with the labels, up to the last draw that has an answer.
+    def draws(self, labels: Labels, predicted: Ints | None = None) -> AuditSample:
+        """Compare the `fixed` classes with the labels, up to the last draw that has an answer.
 
         A class that was shown and confirmed is no answer.
         """
-        fixed = self.fixed(labels)
+        return self._compared(labels, self.fixed(labels, predicted))
+
+    def _compared(self, labels: Labels, fixed: Ints) -> AuditSample:
         is_error = labels.known & (labels.index != fixed)
         is_answered = np.append(labels.known & (labels.asked != CONFIRMED), False)[self.drawn]
-        count = int(np.flatnonzero(is_answered).max(initial=-1)) + 1
+        count = int(np.flatnonzero(is_answered).max(initial=-1)) + 1 if (fixed >= 0).any() else 0
         wrong = (~is_answered | is_error[self.drawn])[:count]
         last_turns = np.sort(self.turns[is_error])
         found = len(last_turns) - np.searchsorted(last_turns, np.arange(count), side="right")
         covered = ~labels.known & (fixed >= 0) & (self.turns >= max(count, 1))
         return AuditSample(self.pool[:count], found, wrong, covered)
 
-    def most_errors(self, labels: Labels) -> int:
+    def most_errors(self, labels: Labels, predicted: Ints | None = None) -> int:
         """Return the upper bound for the number of wrong classes in the `delivered` table."""
-        draws = self.draws(labels)
+        draws = self.draws(labels, predicted)
         return draws.most_errors(self.risk) + int((~labels.known & ~draws.covered).sum())
 
 

@@ -47,6 +47,8 @@ class TableFigures(TypedDict):
     """"check", "audit" or "done"."""
     audited: int
     """Number of random images that the bound rests on."""
+    kept: int
+    """Number of images that keep the audited class, although the classifier now gives another."""
     to_check: int
     """Estimated number of likely errors that are still to be looked at."""
     to_audit: int
@@ -90,16 +92,25 @@ class Checking:
 
     @cached_property
     def delivered(self) -> Ints:
-        """The class (N,) of each image in the table."""
+        """The class (N,) of each image in the table. It is the latest one until a draw has an answer."""
+        return self._tested if self._audited else self._latest
+
+    @property
+    def _latest(self) -> Ints:
+        return np.where(self.labels.known, self.labels.index, self.predicted)
+
+    @cached_property
+    def _tested(self) -> Ints:
+        """The classes (N,) that the draws are compared with."""
         if self.audit is None:
-            return np.where(self.labels.known, self.labels.index, self.predicted)
+            return self._latest
         return self.audit.delivered(self.labels, self.predicted)
 
     @cached_property
     def chance_wrong(self) -> Floats:
-        """The chance (N,) that a delivered class is wrong, by the confidence alone."""
+        """The chance (N,) that a tested class is wrong, by the confidence alone."""
         doubt = np.maximum(1 - self.confidence, 1e-9)
-        chances = np.where(self.delivered == self.predicted, doubt, np.maximum(doubt, self.confidence))
+        chances = np.where(self._tested == self.predicted, doubt, np.maximum(doubt, self.confidence))
         return np.where(self.labels.known, 0, chances)
 
     @property
@@ -111,14 +122,14 @@ class Checking:
         """Return the statement about the table, and the work that is left."""
         at_least = 1 - self._most_errors / len(self.predicted)
         checks, draws = self._plan
-        audited = 0 if self._draws is None else len(self._draws.pool)
         return TableFigures(
             goal=self.goal,
             at_least=at_least,
             text=f"at least {_rounded_down(at_least)} % right, with {100 * (1 - RISK):g} % confidence",
             stage=self.stage,
-            audited=audited,
-            to_check=checks if audited else self._with_learning(checks),
+            audited=self._audited,
+            kept=int((self.delivered != self._latest).sum()),
+            to_check=checks if self._audited else self._with_learning(checks),
             to_audit=draws,
         )
 
@@ -158,11 +169,17 @@ class Checking:
 
     @cached_property
     def _draws(self) -> AuditSample | None:
-        return None if self.audit is None else self.audit.draws(self.labels)
+        return None if self.audit is None else self.audit.draws(self.labels, self.predicted)
+
+    @property
+    def _audited(self) -> int:
+        return 0 if self._draws is None else len(self._draws.pool)
 
     @cached_property
     def _most_errors(self) -> int:
-        return int((~self.labels.known).sum()) if self.audit is None else self.audit.most_errors(self.labels)
+        if self.audit is None:
+            return int((~self.labels.known).sum())
+        return self.audit.most_errors(self.labels, self.predicted)
 
     @cached_property
     def _order(self) -> Ints:
@@ -182,7 +199,7 @@ class Checking:
     def _is_outdated(self) -> bool:
         """Whether a new audit is clearly less work, as after many images were added."""
         if self.audit is None or not len(self.audit.drawn) or self._most_errors <= self._allowed:
-            return self.audit is not None and not np.array_equal(self.delivered, self._afresh.delivered)
+            return self.audit is not None and not np.array_equal(self._tested, self._latest)
         if (self.audit.fixed(self.labels) < 0).all():
             return True
         return 1.5 * sum(self._afresh._least_work) < sum(self._least_work)
@@ -196,8 +213,8 @@ class Checking:
     @cached_property
     def _least_work(self) -> tuple[int, int]:
         """The numbers of images to check and to draw whose sum is least, for the present audit."""
-        assert self.audit is not None
-        draws, is_open = self.audit.draws(self.labels), self.labels.open
+        draws, is_open = self._draws, self.labels.open
+        assert self.audit is not None and draws is not None
         uncovered = ~self.labels.known & ~draws.covered
         allowed = self._allowed - int((uncovered & ~is_open).sum())
         chances = self.chance_wrong * _correction(draws, float(self.chance_wrong[draws.covered].sum()))

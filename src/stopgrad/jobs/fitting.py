@@ -18,6 +18,7 @@ from stopgrad.classifiers.held_out import HeldOut, Stretched
 from stopgrad.classifiers.labels import Ints
 from stopgrad.classifiers.model import Model
 from stopgrad.classifiers.regression import fit_assessed
+from stopgrad.data.usual_names import counted
 from stopgrad.jobs.counts import count_classes
 from stopgrad.jobs.images import EmbeddedImages
 from stopgrad.labels.record.known import KnownLabels
@@ -149,6 +150,11 @@ def figure_notes(known: KnownLabels, predictions: Predictions, has_scenes: bool)
             notes.append("all labels are in one group, so the figures say nothing about other groups")
         elif crossed:
             notes.append(f"cross-validation holds out whole groups, of which {count:,} have labels")
+    if kept := (figures.get("this_table") or {}).get("kept"):
+        notes.append(
+            f"the table keeps the audited class of {counted(kept)} to which the classifier now gives "
+            "another; such rows have a low confidence"
+        )
     if has_scenes and (crossed or figures.get("accuracy")):
         notes.append("tiles of one scene are alike, so scenes without any label may fare worse")
     return notes

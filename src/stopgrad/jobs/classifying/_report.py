@@ -8,7 +8,7 @@ from typing import Any
 
 import numpy as np
 
-from stopgrad.classifiers.labels import AUDITED, CHOSEN, CONFIRMED, RANDOM, Ints, lots_of
+from stopgrad.classifiers.labels import AUDITED, CHOSEN, CONFIRMED, DIRECTED, GIVEN, RANDOM, Ints, lots_of
 from stopgrad.classifiers.trust import is_untested, untested_note
 from stopgrad.data.finding.data_names import path_of
 from stopgrad.data.sources.objects import PYTHON
@@ -27,8 +27,10 @@ PICTURES, IN_A_ROW, RANGES = 900, 8, 6
 LARGE, SMALL, MOST_LARGE = 128, 72, 300
 """Sides of the pictures in pixels. They are large if there are few."""
 HOW_ASKED = {
+    GIVEN: "given beforehand",
     CHOSEN: "chosen by the program",
     RANDOM: "drawn at random",
+    DIRECTED: "drawn at random within samples",
     AUDITED: "drawn at random for the audit",
     CONFIRMED: "confirmed in bulk",
 }

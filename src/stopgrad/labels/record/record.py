@@ -284,7 +284,8 @@ class Record:
         other._continued = self._continued if keep and related else set()
         if keep and related:
             other._take_over(earlier, lines, self._layers.subfolders)
-            if (audit := self.audit()) is not None:
+            begun = self.audit_files.read(table.folder)
+            if not (begun and begun.table) and (audit := self.audit()) is not None:
                 other.save_audit(audit)
         elif keep and lines:
             other._layers.notes.append(f"{path} has other classes, so your earlier labels were not added")
