@@ -62,6 +62,15 @@ def test_the_delivered_table_has_the_stated_accuracy_wherever_it_goes(finished, 
     assert statement(moved / "run", moved / "labels.csv")["at_least"] == finished["at_least"]
 
 
+def test_the_shares_of_the_folder_are_as_narrow_as_the_statement_allows(finished):
+    result = sg.classify("run", quiet=True)
+    for one in result["classes"]:
+        share = result["shares"]["all"][""]["classes"][one["name"]]
+        assert share["share"] == one["share"]["value"] == one["images"] / COUNT
+        assert share["low"] <= np.mean([kind(i) == one["name"] for i in range(COUNT)]) <= share["high"]
+        assert share["high"] - share["share"] == pytest.approx(1 - finished["at_least"])
+
+
 def test_added_and_replaced_images_count_as_wrong_until_they_are_checked(finished):
     unlabelled = sorted(set(range(COUNT)) - {int(Path(row["id"]).stem) for row in read("labels.csv")})
     new = [*unlabelled[:4], *range(COUNT, COUNT + 6)]

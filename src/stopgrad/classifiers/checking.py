@@ -21,6 +21,8 @@ from stopgrad.classifiers.audit import RISK, Audit, AuditSample, FixedTable
 from stopgrad.classifiers.choice import BEFORE_RANDOM
 from stopgrad.classifiers.classifier import Fit
 from stopgrad.classifiers.labels import Ints, Labels
+from stopgrad.classifiers.trust import ClassFigures, estimate_of
+from stopgrad.evaluation.intervals import Interval
 
 Floats = NDArray[np.float64]
 
@@ -133,6 +135,31 @@ class Checking:
             to_audit=draws,
         )
 
+    def with_shares(self, classes: list[ClassFigures]) -> list[ClassFigures]:
+        """Return the figures of the classes, with the audit's interval of a share where that is narrower.
+
+        The size of a class in the table is off by no more than the number of errors.
+        """
+        labels, errors, total = self.labels, self._most_errors, len(self.predicted)
+        if not self._audited and self.stage != DONE:
+            return classes
+        sizes, known = (
+            np.bincount(one, minlength=len(classes)) for one in (self.delivered, labels.index[labels.known])
+        )
+        fewest, most = (
+            np.maximum(sizes - errors, known),
+            np.minimum(sizes + errors, known + total - known.sum()),
+        )
+        shares = [
+            estimate_of(Interval(*one)) for one in (np.stack([sizes, fewest, most], 1) / total).tolist()
+        ]
+        return [
+            one
+            if (old := one["share"]) and old["high"] - old["low"] <= new["high"] - new["low"]
+            else {**one, "share": new}
+            for one, new in zip(classes, shares, strict=True)
+        ]
+
     @property
     def stage(self) -> str:
         """What comes next."""
@@ -214,7 +241,8 @@ class Checking:
     def _least_work(self) -> tuple[int, int]:
         """The numbers of images to check and to draw whose sum is least, for the present audit."""
         draws, is_open = self._draws, self.labels.open
-        assert self.audit is not None and draws is not None
+        assert self.audit is not None
+        assert draws is not None
         uncovered = ~self.labels.known & ~draws.covered
         allowed = self._allowed - int((uncovered & ~is_open).sum())
         chances = self.chance_wrong * _correction(draws, float(self.chance_wrong[draws.covered].sum()))

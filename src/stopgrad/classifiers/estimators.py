@@ -239,6 +239,7 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
         if audit is not None:
             checking = _checking(fit, vectors, labels, audit)
             predicted, self.figures_["this_table"] = checking.delivered, checking.figures()
+            self.figures_["classes"] = checking.with_shares(self.figures_["classes"])
         examples = Examples(vectors, labels, groups=numbers)
         self.figures_["batches"] = _compared(examples, batches)
         self.classes_, self.transduction_ = classes, classes[predicted]

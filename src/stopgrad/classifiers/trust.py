@@ -267,7 +267,7 @@ def share_right(
     independent = len(right) * weight / _mutual_errors(accuracy, of_labels)
     _, low, high = proportion(accuracy * independent, independent)
     interval = Interval(accuracy, low, high)
-    return {**_estimate(sample.widened(interval) if sample else interval), "images": len(right)}
+    return {**estimate_of(sample.widened(interval) if sample else interval), "images": len(right)}
 
 
 def _mutual_errors(accuracy: float, share: float) -> float:
@@ -292,13 +292,14 @@ def image_weight(right: Tensor, groups: Tensor) -> float:
 def _shares(labels: Labels, sample: RandomSample, strata: Ints | None) -> list[Estimate | None]:
     if labels.known.all():
         exact = np.bincount(labels.index, minlength=len(labels.classes)) / len(labels.index)
-        return [_estimate(Interval(share, share, share)) for share in exact.tolist()]
+        return [estimate_of(Interval(share, share, share)) for share in exact.tolist()]
     if sample.size < FEWEST or sample.has_gaps:
         return [None] * len(labels.classes)
-    return [_estimate(share) for share in estimate_shares(labels, sample, strata)]
+    return [estimate_of(share) for share in estimate_shares(labels, sample, strata)]
 
 
-def _estimate(interval: Interval) -> Estimate:
+def estimate_of(interval: Interval) -> Estimate:
+    """Return an interval with its text."""
     value, low, high = interval
     shown = 0 if low < min(1e-4, high / 1000) else low  # its digits would say nothing
     ends = dict.fromkeys([in_percent(shown), in_percent(high)])

@@ -47,7 +47,7 @@ def _shift(figures: dict[str, Any]) -> list[str]:
 def _classes(classes: list[dict[str, Any]], scored_on: str | None) -> list[str]:
     columns = [["class", *(one["name"] for one in classes)]]
     columns += [[key, *(f"{one[key]:,}" for one in classes)] for key in ("labels", "images")]
-    recall = "recall" if scored_on == "random" else "cross-validated recall"
+    recall = "recall on new images" if scored_on == "random" else "cross-validated recall"
     for key, heading in (("share", "share of the folder"), ("recall", recall)):
         if any(one[key] for one in classes):
             columns.append([heading, *(one[key]["text"] if one[key] else "?" for one in classes)])
@@ -115,7 +115,7 @@ def _facts(result: dict[str, Any]) -> dict[str, str]:
     if apart := result.get("new_samples"):
         facts["in new samples"] = (
             f"only {100 * apart['value']:.0f} % ({apart['text']}), with the labels of each tested image's "
-            f"{apart['by']} held out; label some images of every {apart['by']}"
+            f"{apart['by']} held out; label some images of each new {apart['by']}"
         )
     if crossed := result["cross_validated"]:
         facts["cross-validated"] = (

@@ -91,7 +91,7 @@ def from_fit(
     figures["calibrated"] = fit.is_calibrated
     if known.audit is not None:
         checking = Checking.of(labels, predicted, np.array(columns["confidence"]), known.audit)
-        figures["this_table"] = checking.figures()
+        figures.update(this_table=checking.figures(), classes=checking.with_shares(figures["classes"]))
         columns["class"] = [labels.classes[number] for number in checking.delivered]
         columns["confidence"] = checking.delivered_confidence.round(4).tolist()
     figures["counts"] = count_classes(embedded, known.group_names, columns["class"], labels.classes)

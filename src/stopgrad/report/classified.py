@@ -192,7 +192,10 @@ def _values(content: Content, way: str) -> str:
 
 def _accuracy(content: Content) -> str:
     result = content.result
-    page = f"<p>{escape(result['verdict'])} {AS_TRUE}</p>"
+    about = (
+        result["headline"] and f"On new images like these, the classifier gets {result['headline']} right. "
+    )
+    page = f"<p>{escape((about or '') + result['verdict'])} {AS_TRUE}</p>"
     if result["classes"]:
         page += _class_table(result)
     if confusions := result["confusions"]:
