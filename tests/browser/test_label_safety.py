@@ -396,6 +396,13 @@ def test_a_search_shows_its_last_picture_and_keeps_it(start):
         page.go_back()
 
 
+def test_the_accuracy_and_the_recall_say_that_they_are_about_new_images(start):
+    save([{"id": f"{i:03}.png", "label": kind(f"{i:03}"), "asked": "random"} for i in range(60)])
+    page = start()
+    for words in ("Accuracy on new images: ", "classifier finds among new images"):
+        expect(summary(page)).to_contain_text(words)
+
+
 def blur(count=30):
     """Make some images so alike that their classes have to be checked."""
     for number in range(COUNT - count, COUNT):
@@ -455,7 +462,6 @@ def test_checking_ends_with_a_statement_about_the_table_that_the_page_writes(sta
     page.get_by_role("button", name="Write classes.csv").first.click()
     expect(summary(page)).to_contain_text(f"This table is {statement}.")
     expect(page.get_by_text(f"It is in {Path('classes.csv').absolute()}.")).to_be_in_viewport()
-    expect(summary(page)).to_contain_text("finds among new images")
     right = np.mean([row["class"] == kind(row["id"]) for row in rows(Path("classes.csv"))])
     assert 100 * right >= float(statement.split()[2]) >= 90
     for number in range(200, 220):
