@@ -96,6 +96,13 @@ def test_draws_that_still_wait_cost_nothing():
     assert audit.draw(labels, 500, np.random.default_rng(1)).most_errors(labels) == audit.most_errors(labels)
 
 
+def test_draws_that_were_left_empty_are_asked_again_before_any_other():
+    _, labels, predicted, audit = audited(2000, 0, 500)
+    labels = answered(labels, empty := audit.drawn[:100:10], np.full(2000, -1))
+    asked = Checking(labels, predicted, np.full(2000, 0.999), 0.99, audit).ask(100, sg.Audit(99))[0]
+    assert asked.tolist() == empty.tolist()
+
+
 def test_a_label_that_is_taken_back_counts_as_an_error():
     truth, labels, predicted = folder(2000, 5)
     labels = answered(labels, np.arange(40), truth)

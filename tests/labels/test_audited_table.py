@@ -94,6 +94,18 @@ def test_an_older_table_does_not_set_back_the_audit_of_its_continuation(finished
     )
 
 
+def test_a_draw_that_is_left_empty_is_asked_again_until_it_is_skipped(finished):
+    rows = read("labels.csv")
+    drawn = [row for row in rows if row["asked"] == "audit"][:3]
+    write("labels.csv", [row | {"label": ""} if row in drawn else row for row in rows])
+    asked = ask()
+    assert set(asked["audit"]) == {row["id"] for row in drawn}
+    assert any("count as errors: 3" in note for note in asked["notes"])
+    write("labels.csv", [row | {"label": "", "asked": "skipped"} if row in drawn else row for row in rows])
+    assert len((asked := ask()).table)
+    assert not {row["id"] for row in drawn} & set(asked.table["id"])
+
+
 def test_unanswered_draws_are_asked_again_and_few_labels_get_the_usual_choice(prepared):
     prepared(images("data", range(COUNT)), "run", workers=0)
     first = ask(labels=None)

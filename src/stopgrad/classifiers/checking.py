@@ -8,7 +8,7 @@ Shapes: N images.
 """
 
 import math
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import TypedDict
 
@@ -49,6 +49,8 @@ class TableFigures(TypedDict):
     """"check", "audit" or "done"."""
     audited: int
     """Number of random images that the bound rests on."""
+    unanswered: int
+    """How many of these wait for an answer, and count as errors until then."""
     kept: int
     """Number of images that keep the audited class, although the classifier now gives another."""
     to_check: int
@@ -130,6 +132,7 @@ class Checking:
             text=f"at least {_rounded_down(at_least)} % right, with {100 * (1 - RISK):g} % confidence",
             stage=self.stage,
             audited=self._audited,
+            unanswered=len(self.gaps),
             kept=int((self.delivered != self._latest).sum()),
             to_check=checks if self._audited else self._with_learning(checks),
             to_audit=draws,
@@ -168,6 +171,13 @@ class Checking:
             return DONE
         is_begun = self.audit and not self._is_outdated and len(self.audit.waiting(self.labels))
         return CHECK if checks > FEWEST_CHECKS * (checks + draws) and not is_begun else AUDIT
+
+    @property
+    def gaps(self) -> Ints:
+        """The drawn rows that were passed over. They count as errors until they are answered."""
+        if self.audit is None:
+            return np.empty(0, np.int64)
+        return np.intersect1d(self.audit.drawn[: self._audited], self.audit.waiting(self.labels))
 
     def likeliest_errors(self, count: int) -> Ints:
         """Return the rows of up to ``count`` images to check, the likeliest error first."""
@@ -223,8 +233,19 @@ class Checking:
         return Checking(self.labels, self.predicted, self.confidence, self.goal, audit)
 
     @cached_property
+    def _without_gaps(self) -> "Checking | None":
+        """The same if the `gaps` had the expected answers, by which the work is planned; None without any."""
+        if not len(gaps := self.gaps):
+            return None
+        index = self.labels.index.copy()
+        index[gaps] = self._tested[gaps]
+        return replace(self, labels=replace(self.labels, index=index))
+
+    @cached_property
     def _is_outdated(self) -> bool:
         """Whether a new audit is clearly less work, as after many images were added."""
+        if self._without_gaps:
+            return self._without_gaps._is_outdated and any(self._without_gaps._plan)
         if self.audit is None or not len(self.audit.drawn) or self._most_errors <= self._allowed:
             return self.audit is not None and not np.array_equal(self._tested, self._latest)
         if (self.audit.fixed(self.labels) < 0).all():
@@ -235,6 +256,9 @@ class Checking:
     def _plan(self) -> tuple[int, int]:
         if self._most_errors <= self._allowed:
             return 0, 0
+        if self._without_gaps and not self._is_outdated:
+            checks, draws = self._without_gaps._plan
+            return checks, draws + len(self.gaps)
         return (self._afresh if self.audit is None or self._is_outdated else self)._least_work
 
     @cached_property

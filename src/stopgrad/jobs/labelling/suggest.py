@@ -11,8 +11,8 @@ from stopgrad._utils.results import TableResult
 from stopgrad.adaptation.request import Names
 from stopgrad.classifiers import choice
 from stopgrad.classifiers.audit import Audit
-from stopgrad.classifiers.checking import TableFigures
-from stopgrad.classifiers.labels import AUDITED, CHOSEN, CONFIRMED, DIRECTED, RANDOM
+from stopgrad.classifiers.checking import AUDIT, TableFigures
+from stopgrad.classifiers.labels import AUDITED, CHOSEN, CONFIRMED, DIRECTED, RANDOM, SKIPPED
 from stopgrad.classifiers.ridge import in_turns
 from stopgrad.data.files.storage import place_of
 from stopgrad.data.settings import NONE
@@ -126,6 +126,11 @@ def suggest(
     notes = [*about["notes"], *known.notes]
     if audit is not None and figures is None:
         notes.append(f"checking begins with {choice.BEFORE_RANDOM} labels of two classes or more")
+    if figures and figures["unanswered"] and figures["stage"] == AUDIT:
+        notes.append(
+            f"random images that were left empty, and count as errors: {figures['unanswered']:,}; "
+            f"if you cannot tell their class, write '{SKIPPED}' in the column 'asked'"
+        )
     if about["ready"] < about["images"] and figures is None:
         notes.append(f"chosen among {about['ready']:,} of {about['images']:,} images; each round embeds more")
     if again := int(known.labels.labelled_as(CONFIRMED)[rows[RANDOM]].sum()):
