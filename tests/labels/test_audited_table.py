@@ -106,6 +106,25 @@ def test_a_draw_that_is_left_empty_is_asked_again_until_it_is_skipped(finished):
     assert not {row["id"] for row in drawn} & set(asked.table["id"])
 
 
+@pytest.mark.parametrize("is_sorted_later", [False, True])
+def test_slides_do_not_become_labels_of_a_table_that_began_without_them(prepared, is_sorted_later):
+    def sort():
+        for file in list(Path("data").glob("*.png")):
+            (slide := Path("data", f"HE-0{int(file.stem) % 4}")).mkdir(exist_ok=True)
+            file.rename(slide / file.name)
+
+    images("data", range(90))
+    if not is_sorted_later:
+        sort()
+    prepared("data", "run", workers=0, **({} if is_sorted_later else {"layout": "flat"}))
+    sg.suggest("run", 30, "labels.csv", quiet=True)
+    write("labels.csv", [row | {"label": kind(int(Path(row["id"]).stem))} for row in read("labels.csv")])
+    statement()
+    sort()
+    result = sg.classify(prepared("data", "later", workers=0), labels="labels.csv", quiet=True)
+    assert (result["labels"], set(result.table["class"])) == (30, set("abc"))
+
+
 def test_unanswered_draws_are_asked_again_and_few_labels_get_the_usual_choice(prepared):
     prepared(images("data", range(COUNT)), "run", workers=0)
     first = ask(labels=None)

@@ -145,7 +145,7 @@ class Finder:
         if origin.subfolders is None:
             adds = table.is_at(self.places.default) if is_new(table.place) else self._continues_folder(table)
             return Layers([table], adds, origin=Origin(adds))
-        layers = Layers(subfolders=origin.subfolders)
+        layers = Layers(subfolders=origin.subfolders and not self._are_samples(table))
         if not origin.subfolders and origin.adds_to is None and self._answers_as_subfolders(table):
             layers.subfolders = True
             layers.notes.append(
@@ -279,6 +279,17 @@ class Finder:
         shared = said.classes.intersection(map(same, self.scope.classes))
         are_answers = all(line.asked for line in said.lines.values() if line.label)
         return are_answers and 2 * len(shared) > len(said.classes)
+
+    def _are_samples(self, table: Table) -> bool:
+        """Whether the subfolders were no classes when a table's labels were asked for, and have other names.
+
+        Only images without a label are asked for. So these were sorted later, or read with another layout.
+        """
+        said = table.read()
+        answered = [row in self.folder.lines for row, line in said.lines.items() if line.asked and line.label]
+        shared = said.classes.intersection(map(same, self.scope.classes))
+        is_other = 2 * len(shared) < min(len(said.classes), len(self.scope.classes))
+        return is_other and 2 * sum(answered) > len(answered)
 
     def _addition_to(self, table: Table, last: Path | None) -> Table | None:
         """Return the table in which the page has saved what it could not write into this one."""
