@@ -71,6 +71,10 @@ def test_the_statement_is_about_the_table_that_classify_writes_also_tomorrow(pag
     go_on(page, "done")
     stated, result = figures(page), sg.classify("run", labels=FILE, quiet=True)
     assert result["this_table"] == stated
+    shares = [
+        {one["name"]: one["share"] for one in of["classes"]} for of in (page.get("summary").json(), result)
+    ]
+    assert shares[0] == shares[1]
     table = result.table.dropna(subset="class")
     assert (table["class"] == table["id"].map(kind)).mean() >= stated["at_least"] >= 0.9
     asked = Counter(row["asked"] for row in rows_of(FILE))

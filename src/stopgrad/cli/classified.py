@@ -29,11 +29,13 @@ def lines_of(result: dict[str, Any], with_shares: bool = False) -> list[str]:
 
 def about_table(figures: dict[str, Any]) -> str:
     """Say what an audit has shown, and what is left to do."""
+    from stopgrad.data.usual_names import counted
+
     goal = f"{100 * figures['goal']:g} %"
     shown = f"{figures['text']}, from {figures['audited']:,} random images" if figures["audited"] else ""
     if figures["stage"] != "done":
-        left = f"about {figures['to_check']:,} likely errors and {figures['to_audit']:,} random images"
-        return f"{shown or 'not audited yet'}. Left for {goal}: {left}"
+        left = counted(figures["to_check"], "likely error"), counted(figures["to_audit"], "random image")
+        return f"{shown or 'not audited yet'}. Left for {goal}: about {' and '.join(left)}"
     missed = f". Skipped images keep it below {goal}" * (figures["at_least"] < figures["goal"] - 1e-9)
     return (shown or figures["text"]) + missed
 

@@ -11,6 +11,7 @@ import numpy as np
 from stopgrad.classifiers.audit import Audit
 from stopgrad.classifiers.checking import AUDIT, CHECK, Checking, has_enough
 from stopgrad.classifiers.labels import Ints
+from stopgrad.classifiers.trust import ClassFigures
 from stopgrad.jobs.labelling.checks import Forecast, save_draws
 from stopgrad.labels.record.record import Record
 
@@ -57,6 +58,12 @@ class Checker:
     def figures(self) -> dict[str, Any]:
         """Return the ``stage``, and as much of the `TableFigures` as is known."""
         return self._now()[1]
+
+    def with_shares(self, classes: list[ClassFigures]) -> list[ClassFigures]:
+        """Do `Checking.with_shares`, if the last fit is of these classes."""
+        checking = self._now()[0]
+        fits = checking is not None and checking.labels.classes == tuple(one["name"] for one in classes)
+        return checking.with_shares(classes) if checking and fits else classes
 
     def next_round(self, count: int) -> CheckRound:
         """Return up to ``count`` images to look at. Any draws are saved."""

@@ -28,5 +28,5 @@ def assess(work: Labelling) -> dict[str, Any]:
     if (lots < RESERVED).sum() < trust.FEWEST and not labels.known.all() and not figures["accuracy"]:
         notes.append("this folder is too small to draw the random images for an accuracy")
     order = work.record.class_order()
-    figures["classes"].sort(key=lambda one: order.index(one["name"]))
-    return {**figures, "labelled": int(labels.known.sum()), "notes": notes}
+    classes = sorted(work.checker.with_shares(figures["classes"]), key=lambda one: order.index(one["name"]))
+    return {**figures, "classes": classes, "labelled": int(labels.known.sum()), "notes": notes}
