@@ -197,6 +197,7 @@ class _Trial:
             "views": plan.SAMPLE // (IMAGES // 2) + 1,
             "ignore": (),
             "choose_by": "rule",
+            "precision": "fp32",  # like the export that it is compared with
             "published_share": 0.3,  # with so few images, the rule would hide the solved vectors
             "device": device,
         }

@@ -79,6 +79,8 @@ def label_one(frame):
     """Name a class for the image in a frame, find it in another view, and check the table."""
     image = frame.locator(".stage img")
     expect(image).not_to_have_js_property("naturalWidth", 0, timeout=LONG)
+    image.scroll_into_view_if_needed()
+    frame.locator("[aria-busy=false]").wait_for()  # an answer counts once the image has been seen
     name = image.get_attribute("alt")
     frame.locator(".answers input[type=text]").fill("cat")
     frame.locator(".answers input[type=text]").press("Enter")

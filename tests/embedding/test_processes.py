@@ -66,7 +66,9 @@ def test_processes_that_do_not_share_a_task_do_not_disturb_each_other(forks, run
 COUNTING = """
 import functools, os
 from stopgrad import cli
-from stopgrad.data.sources import FilePart, assemble, sharing
+from stopgrad.data import assemble
+from stopgrad.data.sources import FilePart
+from stopgrad.data.workers import sharing
 from stopgrad.data.files.caches import file_checks
 from stopgrad.embedding import images, keys
 from stopgrad.errors import ReadFailure
