@@ -166,6 +166,9 @@ def test_from_a_folder_to_classes(open_page, server):
 
     press(page, "+")
     check_accessibility(page)
+    expect(page.get_by_role("link", name="Similar images")).to_be_hidden()  # they would hint at its class
+    press(page, "Escape")
+    page.locator(".recent figure button").first.click()
     page.get_by_role("link", name="Similar images").click()
     expect(page.locator(".tiles img")).to_have_count(24)
     page.get_by_label("Picture").set_input_files("photos/007.png")

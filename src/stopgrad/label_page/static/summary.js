@@ -48,7 +48,8 @@ function improvedOf({ says, runs }) {
 }
 
 function classifiedOf({ images, out, report, folders, labels, classes, notes, headline, verdict, this_table: audit }, isOutdated) {
-  if (isOutdated) return [note(`The labels, the images or the encoder have changed since ${out} was written. Write it again.`)];
+  const name = out.split(/[\\/]/).pop();
+  if (isOutdated) return [note(`The labels, the images or the encoder have changed since ${name} was written. Write it again.`)];
   let accuracy = headline ? ` On new images like these, the accuracy is ${headline}.` : ` ${verdict}`;
   if (audit?.audited || audit?.stage === "done") accuracy = ` This table is ${audit.text}.`;
   const textContent = `${number(images)} images are in ${out}, from ${number(labels)} labels.${accuracy}`;
