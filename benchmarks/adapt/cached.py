@@ -1,4 +1,4 @@
-"""The features of a set, computed once, and the heads of `stopgrad adapt` on them.
+"""The features of a set, computed once.
 
 Shapes: N training images, M test images, D features of all layers, P width of the frozen vector.
 """
@@ -10,11 +10,9 @@ from typing import NamedTuple
 import torch
 from torch import Tensor
 
-from stopgrad.adaptation.choice import usual
 from stopgrad.adaptation.features import Cache
-from stopgrad.adaptation.head import FeatureLayout, Head, Pairing, Sample
+from stopgrad.adaptation.head import FeatureLayout, Sample
 from stopgrad.adaptation.inputs import AdaptInputs
-from stopgrad.adaptation.rule import Mixture
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.evaluation.passes import drawn
 from stopgrad.runs.processes import launch
@@ -66,16 +64,8 @@ def cached(folder: Path, work: Path) -> Cached:
     return Cached(Images(*train), Images(*test), *rest)
 
 
-def solved(sample: Sample, layers: Mixture = "mixed", source: int | None = None) -> Head:
-    """Return the solver's head, without the frozen vector."""
-    candidate = usual(layers, SETTINGS)._replace(source=source)
-    reduced = sample.reduced(candidate)
-    moments = Pairing(reduced, candidate.views).moments
-    return reduced.head.then(moments.solve(candidate.ridge, candidate.power, SETTINGS.width))
-
-
 def _computed(folder: Path, work: Path) -> tuple:
-    settings = SETTINGS.but(data={"name": str(folder)}, choose_by="rule", views=1)
+    settings = SETTINGS.but(data={"name": str(folder)}, choose_by="rule", views=1, published_size=224)
     inputs = AdaptInputs.open(settings, launch(settings))
     inputs.download()
     features, traits = inputs.features(

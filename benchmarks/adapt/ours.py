@@ -5,13 +5,11 @@ import subprocess
 import sys
 import time
 from pathlib import Path
-from typing import Any
 
 import numpy as np
 import torch
 
-from benchmarks.adapt.sets import Vectors, files_of, scores
-from stopgrad.stored.run import Run
+from benchmarks.adapt.sets import Vectors, files_of
 
 
 def command(*words: object) -> dict[str, float]:
@@ -22,15 +20,6 @@ def command(*words: object) -> dict[str, float]:
     if status:
         sys.exit(f"stopgrad {words[0]} failed")
     return {"seconds": round(time.monotonic() - began), "peak_gb": round(used.ru_maxrss * 1024 / 1e9, 2)}
-
-
-def adapted(folder: Path, out: Path, *flags: object) -> dict[str, Any]:
-    """Adapt with the labels hidden from all choices, then embed the folder; return costs and scores."""
-    cost = command("adapt", "--data", folder, "--out", out, "--set", "choose_by=rule", *flags)
-    embedding = command("embed", out, "--data", folder, "--out", out / "all.npz")
-    run = Run(out)
-    about = {"images": run.settings["images"], "published": run.summary["published"]}
-    return cost | about | {"embed_seconds": embedding["seconds"]} | scores(_read(out / "all.npz", folder))
 
 
 def pretrained(folder: Path, out: Path, *flags: str) -> Vectors:

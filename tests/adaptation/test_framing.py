@@ -118,15 +118,11 @@ def test_the_report_shows_the_true_neighbours_of_both_networks(shape, tiny, tmp_
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("settings", [{"focus": (10, 20, 30, 0), "ignore": "flip"}, {"fast": True}])
-def test_windows_and_early_layers_are_embedded_and_exported(settings, tiny, stripes, tmp_path, monkeypatch):
+def test_windows_are_embedded_and_exported(tiny, stripes, tmp_path, monkeypatch):
+    settings = {"focus": (10, 20, 30, 0), "ignore": "flip"}
     take(monkeypatch, "export", "vectors", "cheap head")
     name = sg.adapt(stripes, tmp_path, **tiny, choose_by="rule", quiet=True, **settings)["adapted"]["encoder"]
-    sources = parse_name(name)[1]
-    if "fast" in settings:
-        assert {layer[0] for source in sources for layer in source.layers} == set("12")
-    else:
-        assert [source.margins for source in sources] == [(6, 13, 20, 0), (0, 0, 0, 0)]
+    assert [source.margins for source in parse_name(name)[1]] == [(6, 13, 20, 0), (0, 0, 0, 0)]
     assert sg.embed(tmp_path, tmp_path / "v.npz", stripes, quiet=True)["reused"] == 90
     assert sg.export(tmp_path, "onnx")["max_difference"] < 2e-4
 

@@ -6,8 +6,7 @@ import torch
 from stopgrad.adaptation import rule
 from stopgrad.adaptation._solving import Labelled, fit_head
 from stopgrad.adaptation.choice import choose_share
-from stopgrad.adaptation.fast import cheapest
-from stopgrad.adaptation.head import FeatureLayout, Head, Sample
+from stopgrad.adaptation.head import FeatureLayout, Sample
 from stopgrad.adaptation.joining import deviation, joined
 from stopgrad.adaptation.share import Evidence, confusion, familiarity
 from stopgrad.config.adapt import AdaptSettings
@@ -124,19 +123,6 @@ def test_labels_choose_the_share():
         return joined(both[:, :4], both[:, None, 4:], share, 24)
 
     assert choose_share(0.05, join, both, labels, None) > 0.5
-
-
-@pytest.mark.parametrize(("start", "taken"), [(8, [True]), (0, [False, True]), (16, [False, False])])
-def test_the_fast_head_takes_the_cheapest_layers_that_predict_the_vectors(start, taken):
-    """The features are a network's last layer, an early one, and the frozen vector."""
-    source = FeatureLayout("convolutional", 1, {"out": 8, "2a1": 8})
-    sample = Sample([source], torch.randn(400, 1, 24).repeat(1, 2, 1), torch.arange(400), 0)
-    full = Head(sample.centre, torch.eye(24)[:, start : start + 8], torch.zeros(8))
-    head, tried = cheapest(sample, full, share=0.3)
-    assert [one["taken"] for one in tried] == taken
-    assert head.weight.any(1).sum() == (16 if start == 0 else 8)
-    new = torch.randn(50, 24)
-    assert torch.cosine_similarity(head(new), full(new)).min() > 0.95
 
 
 @pytest.mark.parametrize("with_labels", [False, True])

@@ -3,7 +3,7 @@
 Shapes: N images, D features of all layers, R reduced features, P width of the frozen network's vector.
 """
 
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -12,9 +12,8 @@ from torch import Tensor
 
 from stopgrad.adaptation._versions import rule_options
 from stopgrad.adaptation.choice import choose, choose_share, usual
-from stopgrad.adaptation.fast import cheapest
 from stopgrad.adaptation.head import Candidate, Head, Pairing, Reduced, Sample
-from stopgrad.adaptation.joining import joined
+from stopgrad.adaptation.joining import KNOWN, joined
 from stopgrad.adaptation.labels import LabelMap, fit_labels
 from stopgrad.adaptation.rule import Mixture
 from stopgrad.config.adapt import AdaptSettings
@@ -46,7 +45,6 @@ class SolvedHead:
     share: float = 1.0
     modes: Solution | None = None
     joining: Head | None = None
-    fast_tried: list[dict[str, Any]] = field(default_factory=list)
     label_map: LabelMap | None = None
 
     @property
@@ -80,9 +78,6 @@ def fit_head(
     solved = _solve(
         sample, settings, labelled, choice or choose_features(sample, settings, labelled), moments
     )
-    if settings.fast:
-        head, tried = cheapest(sample, solved.head, solved.share)
-        solved = SolvedHead(head, solved.share, solved.modes, fast_tried=tried)
     if labelled is not None and rule_options(settings).fits_labels:
         label_map = fit_labels(solved.head(labelled.features), labelled.labels, labelled.groups)
         solved = replace(solved, label_map=label_map)
@@ -93,11 +88,23 @@ def choose_features(
     sample: Sample, settings: AdaptSettings, labelled: Labelled | None, layers: Mixture = "mixed"
 ) -> Choice:
     """Choose layers, views and weighting: the rule's for ``layers``, unless labels find better ones."""
-    start = usual(settings.layers or layers, settings)
+    start = usual(settings.layers or layers, settings)._replace(source=_only_source(sample, settings))
     if labelled is None:
         return Choice(start, [], sample.reduced(start))
     best, tried = choose(start, sample, labelled.features, labelled.labels, settings, labelled.groups)
     return Choice(best, tried, None if best is None else sample.reduced(best))
+
+
+def _only_source(sample: Sample, settings: AdaptSettings) -> int | None:
+    """Return the source that is enough beside the frozen vector, if the network knows the images.
+
+    That vector then makes up most of the result, and the same network at a smaller size adds nothing.
+    """
+    is_free = settings.published_share is None and not settings.ignore
+    if not (rule_options(settings).saves_passes and is_free and sample.published_width):
+        return None
+    others = [n for n, source in enumerate(sample.sources) if n and source.family == "convolutional"]
+    return others[0] if others and settings.detail == "full" and sample.evidence.known >= KNOWN else None
 
 
 def _solve(

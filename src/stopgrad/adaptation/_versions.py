@@ -24,6 +24,8 @@ class RuleOptions(NamedTuple):
     """Count the offset of `joined` in its principal components. This gains no accuracy."""
     keeps_details: bool = False
     """Damp the weak directions of the frozen vector less if the network knows the images."""
+    saves_passes: bool = False
+    """Guess the setting ``detail``, and run the frozen network at one size where that is enough."""
 
 
 VERSIONS = {
@@ -35,6 +37,7 @@ VERSIONS = {
 }  # fmt: skip
 VERSIONS[3] = VERSIONS[2]._replace(offset_axis=False)
 VERSIONS[4] = VERSIONS[3]._replace(keeps_details=True)
+VERSIONS[5] = VERSIONS[4]._replace(saves_passes=True)
 
 
 def rule_options(settings: AdaptSettings) -> RuleOptions:

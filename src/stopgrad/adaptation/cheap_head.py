@@ -24,9 +24,12 @@ AXES, USUAL = 32, 0.98
 
 
 def fit_cheap_head(encoder: Encoder, images: Part, vectors: Tensor, device: torch.device) -> CheapHead | None:
-    """Fit a head to random images and their full vectors (N, D); None if no source is convolutional."""
+    """Fit a head to random images and their full vectors (N, D); None if there is no cheaper encoder.
+
+    That needs a convolutional source, which is not a cheap encoder itself.
+    """
     sources = sources_of(encoder)
-    suitable = [number for number, source in enumerate(sources) if source.family == "convolutional"]
+    suitable = [n for n, one in enumerate(sources) if one.family == "convolutional" and not one.name.roots]
     if not suitable:
         return None
     number = min(suitable, key=lambda one: sum(weights.numel() for weights in sources[one].parameters()))

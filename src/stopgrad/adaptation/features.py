@@ -248,20 +248,26 @@ class Features:
             self._parts["val"].mark_damaged(in_val[in_val >= 0])
 
     def _view(self, view: int, strength: Strength, size: int) -> Version:
-        settings = self.settings
-        mild, strong = (
-            viewed(one, settings.seed, view)
-            for one in make_views(size, settings.ignore, self.guessed, settings.data.spectral)
-        )
+        return view_of(self.settings, self.guessed, view, strength, size)
 
-        def both(images: Sequence[Tensor], rows: Tensor) -> Tensor:
-            made = torch.empty(len(rows), len(images[0]), size, size)
-            for version, chosen in ((mild, is_mild(rows, view)), (strong, ~is_mild(rows, view))):
-                if places := chosen.nonzero()[:, 0].tolist():
-                    made[chosen] = version([images[i] for i in places], rows[chosen])
-            return made
 
-        return {"both": both, "mild": mild, "strong": strong}[strength]
+def view_of(
+    settings: AdaptSettings, guessed: Mapping[str, float], view: int, strength: Strength, size: int
+) -> Version:
+    """Return the version that shows the view with this number."""
+    mild, strong = (
+        viewed(one, settings.seed, view)
+        for one in make_views(size, settings.ignore, guessed, settings.data.spectral)
+    )
+
+    def both(images: Sequence[Tensor], rows: Tensor) -> Tensor:
+        made = torch.empty(len(rows), len(images[0]), size, size)
+        for version, chosen in ((mild, is_mild(rows, view)), (strong, ~is_mild(rows, view))):
+            if places := chosen.nonzero()[:, 0].tolist():
+                made[chosen] = version([images[i] for i in places], rows[chosen])
+        return made
+
+    return {"both": both, "mild": mild, "strong": strong}[strength]
 
 
 def make_views(

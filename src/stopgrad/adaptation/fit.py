@@ -16,7 +16,6 @@ from stopgrad.adaptation._versions import rule_options
 from stopgrad.adaptation.features import Features
 from stopgrad.adaptation.head import Candidate, FeatureLayout, Head, Reduced, Sample
 from stopgrad.adaptation.stream import streamed
-from stopgrad.config.adapt import AdaptSettings
 from stopgrad.data.sources import Part
 from stopgrad.evaluation.passes import drawn
 
@@ -74,7 +73,7 @@ def fit(features: Features, traits: rule.Traits) -> Fitted:
             labelled_images, head(labelled.features), labelled.features[:, sample.frozen].clone()
         )
     matrix = None if solved.label_map is None else solved.label_map.matrix
-    return Fitted(head, sample.frozen, about | _about(solved, settings), pool, probe, matrix)
+    return Fitted(head, sample.frozen, about | _about(solved), pool, probe, matrix)
 
 
 def sample_of(features: Features, traits: rule.Traits) -> Sample:
@@ -141,10 +140,9 @@ def _cached_choice(
     return Choice(Candidate(**about["chosen"]), about["tried"], reduced), about
 
 
-def _about(solved: SolvedHead, settings: AdaptSettings) -> dict[str, Any]:
+def _about(solved: SolvedHead) -> dict[str, Any]:
     return {
         "correlations": [] if solved.modes is None else solved.modes.correlations.tolist(),
         "published_share": solved.share,
-        **({"fast": solved.fast_tried} if settings.fast else {}),
         **(solved.label_map.about if solved.label_map else {}),
     }

@@ -30,7 +30,8 @@ from stopgrad.networks.patches import PATCHES, PatchEncoder
 from stopgrad.networks.stages import has_stages
 
 SYMMETRIES, BORDERS = frozenset({"rotation", "flip"}), frozenset({"trim", "focus"})
-"""The names of the guesses."""
+DETAIL = "detail"
+"""The names of the guesses. `stopgrad.adaptation.detail` tests the last one."""
 EACH, MOST = 25, 500
 """Largest numbers of labelled images that are used: for each class, and of each folder."""
 UNLABELLED = 300
@@ -123,6 +124,7 @@ def _is_clear(rise: Tensor, usual_deviation: float) -> bool:
 def in_words(dropped: Collection[str]) -> str:
     """Say which guesses were dropped."""
     words = {"flip": "flips", "rotation": "turns", "trim": "the border", "focus": "the border"}
+    words[DETAIL] = "fine details"
     named = " and ".join(sorted({words[name] for name in dropped}, reverse=True))
     return f"the encoder no longer ignores {named}, because your images or labels contradict that guess"
 

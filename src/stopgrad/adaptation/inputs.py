@@ -10,6 +10,7 @@ from torch import Tensor
 
 from stopgrad._utils.progress import phase
 from stopgrad._utils.resize import NO_BORDER
+from stopgrad.adaptation import detail
 from stopgrad.adaptation._versions import rule_options
 from stopgrad.adaptation.features import Cache, Features, make_views, pool_of
 from stopgrad.adaptation.framing import Framing, find_focus, find_trim
@@ -18,6 +19,7 @@ from stopgrad.adaptation.overhead import measure_overhead
 from stopgrad.adaptation.plan import HALF, Plan
 from stopgrad.adaptation.rule import Traits
 from stopgrad.adaptation.sources import (
+    DEFAULTS,
     MOST_ROUNDING,
     PATCH_IMAGES,
     FoundSource,
@@ -28,7 +30,7 @@ from stopgrad.adaptation.sources import (
     rounding,
     small_images,
 )
-from stopgrad.config.adapt import AdaptSettings
+from stopgrad.config.adapt import AdaptSettings, Detail
 from stopgrad.config.auto import AMPLE, work_in
 from stopgrad.config.machine import describe_device, frozen_precision, speed
 from stopgrad.data.sources import Dataset, load_dataset
@@ -99,6 +101,7 @@ class AdaptInputs:
             paces = [self._pace(number) for number in range(len(self.found))]
             pool = pool_of(data, given)
             overhead = measure_overhead(data, list(self._loaded.values()), self.fabric)
+            slow = work_in(None, world * speed(self.fabric.device)) < AMPLE
             planned = Plan(
                 given, self.found, [inside / world for inside, _ in paces],
                 max(outside for _, outside in paces) / world, len(pool),
@@ -107,11 +110,29 @@ class AdaptInputs:
                 time.monotonic() - started, seconds,
                 machine=describe_device(self.fabric.device, world), focus=focus, overhead=overhead,
                 some_labelled=0 if data.probe is data.train else len(data.probe),
-            ).fitted(slow=work_in(None, world * speed(self.fabric.device)) < AMPLE)  # fmt: skip
-            if all(one.download is None or one.download.done for one in self.found):
-                traits = self.traits(Framing.of(planned.settings))
-                return replace(planned, traits=traits, spent=time.monotonic() - started)
-        return planned
+            ).fitted(slow)  # fmt: skip
+            if not all(one.download is None or one.download.done for one in self.found):
+                return planned
+            traits = self.traits(Framing.of(planned.settings))
+            given = given.but(detail=given.detail or self._guessed_detail(planned, traits))
+        planned = replace(planned, given=given, traits=traits, spent=time.monotonic() - started)
+        return replace(planned, share=HALF, hurried=False).fitted(slow) if given.omits_details else planned
+
+    def _guessed_detail(self, planned: Plan, traits: Traits) -> Detail | None:
+        """Return None where there is nothing to guess. The rule's thresholds are the default network's."""
+        given, settings, first = planned.given, planned.settings, self.found[0]
+        is_set = (given.published_size, given.published_share, first.settings.size) != (None,) * 3
+        if is_set or not rule_options(given).saves_passes or first.settings.weights != next(iter(DEFAULTS)):
+            return None
+        are_few = min(planned.train, given.images or planned.train) < detail.FEWEST_IMAGES
+        if are_few or any(settings.focus or ()):  # only the pass at the full size sees the outskirts
+            return "full"
+        pool, sources = pool_of(self.dataset, given), [self._at_half(n) for n in range(len(self.found))]
+        known = detail.how_well_known(sources[0], pool, settings, traits.ignored(given), self.passes)
+        guess, examples = detail.detail_for(known, traits.side), LabelledPart.of(self.dataset.probe)
+        if guess == "full" or given.choose_by == "rule" or examples is None:
+            return guess
+        return "full" if detail.needs_full_size([examples], given.resize, sources, first) else guess
 
     def traits(self, framing: Framing) -> Traits:
         """Return the traits of the images."""

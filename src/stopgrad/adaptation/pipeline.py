@@ -11,7 +11,7 @@ from stopgrad._utils.progress import display
 from stopgrad._utils.shell import quote
 from stopgrad.adaptation.features import Cache
 from stopgrad.adaptation.fit import fit
-from stopgrad.adaptation.guesses import BORDERS, in_words
+from stopgrad.adaptation.guesses import BORDERS, DETAIL, in_words
 from stopgrad.adaptation.inputs import AdaptInputs
 from stopgrad.adaptation.plan import REST, Plan, risks
 from stopgrad.adaptation.results import finish
@@ -64,6 +64,7 @@ def run(
     """
     fabric = fabric or launch(settings)
     given = [name for name in sorted(BORDERS) if any(getattr(settings, name) or ())]
+    given += [DETAIL] * settings.omits_details
     resumed, ended = fabric.broadcast((folder.config.exists(), folder.summary.exists()))
     if resumed and ended:
         with peers(fabric):

@@ -23,6 +23,8 @@ from stopgrad.runs.time_limit import TARGET, comparison_time
 HALF = 0.5
 SHARES = (HALF, 0.375, 0.25)
 """Image sizes of the sources, as shares of the usual one."""
+MEDIUM = 0.6875
+"""The first source's share in place of HALF, if ``detail`` is medium."""
 SAMPLE = 2000
 """Largest number of images, and of views, whose features are held in memory for the choices."""
 FEWEST, FEW = 32, 100
@@ -91,7 +93,8 @@ class Plan:
     @property
     def sizes(self) -> list[int]:
         """The image size of each source."""
-        return [one.size_at(self.share) for one in self.sources]
+        first = MEDIUM if self.given.detail == "medium" and self.share == HALF else self.share
+        return [one.size_at(self.share if number else first) for number, one in enumerate(self.sources)]
 
     @property
     def published_size(self) -> int:
@@ -102,7 +105,7 @@ class Plan:
         if given.published_size is not None:
             return given.published_size
         needless = first.settings.size or first.published.size == self.sizes[0]
-        return 0 if self.hurried or needless else first.published.size
+        return 0 if self.hurried or needless or given.omits_details else first.published.size
 
     @property
     def settings(self) -> AdaptSettings:
@@ -147,9 +150,7 @@ class Plan:
         if self.given.ignore:
             viewing += min(self.images, SAMPLE) * self._pace(0, self.published_size)
         teaching = self.labelled and self.given.choose_by == "auto"
-        solving = min(self.images * self.views, SAMPLE) * (
-            SOLVING * (1 + self.given.fast) + teaching * CHOOSING
-        )
+        solving = min(self.images * self.views, SAMPLE) * (SOLVING + teaching * CHOOSING)
         looking = 0 if self.traits else min(self.train, LOOKED_AT) * 3 * self.paces[judge_of(self.sources)]
         before = self.spent + looking + overhead.splits
         return before + embedding + viewing + solving + summing + self.finishing
@@ -166,7 +167,8 @@ class Plan:
         """Time to fit the cheap head. The quickest pretrained source stands for its network."""
         pretrained = [number for number, one in enumerate(self.sources) if not one.is_patches]
         paces = [self._pace(number, min(cheap.SIZE, self.sizes[number])) for number in pretrained]
-        return min(self.images, SAMPLE) * (min(paces) + self.reading) if paces else 0.0
+        passes = min(self.images, SAMPLE) * (1 + self.given.fast)
+        return passes * (min(paces) + self.reading) if paces else 0.0
 
     @property
     def required(self) -> int:
@@ -235,6 +237,8 @@ class Plan:
             lines.append(
                 f"joined with the vector of {self.sources[0].settings.weights} at {size}x{size} pixels"
             )
+        if self.given.omits_details:
+            lines.append("fine details are left out, which is faster (to keep them, add --set detail=full)")
         lines += self.shortfall
         lines += risks(self.settings, self.sources[0])
         lines += describe_framing(self.settings)
@@ -258,7 +262,9 @@ class Plan:
             "images": self.images,
             "views": self.views,
             "sources": sources,
-            **self.settings.model_dump(mode="json", include={"published_size", "fit", "trim", "focus"}),
+            **self.settings.model_dump(
+                mode="json", include={"detail", "published_size", "fit", "trim", "focus"}
+            ),
             "traits": None if self.traits is None else self.traits._asdict(),
             "images_per_second": 1 / self.each,
             "seconds": {"all": self.seconds},
@@ -288,9 +294,11 @@ def risks(settings: AdaptSettings, first: FoundSource) -> list[str]:
     """Return a line if complete settings do without the frozen vector."""
     if first.is_patches:
         return []
+    first = replace(first, settings=first.settings.but(size=None))
     if not rule_options(settings).joins_frozen:
         return ["Settings of an earlier release (rule: 1): the result may be worse than the frozen network."]
-    if max(settings.published_size or 0, settings.sources[0].size or 0) < first.published.size:
+    size = max(settings.published_size or 0, settings.sources[0].size or 0)
+    if size < (first.size_at(HALF) if settings.omits_details else first.published.size):
         return [
             "Time or settings keep the frozen network below its full image size; the result may be worse."
         ]

@@ -2,14 +2,18 @@
 
 import shutil
 from collections.abc import Collection, Sequence
+from contextlib import suppress
 from typing import Any
 
 from stopgrad._utils.progress import display
 from stopgrad._utils.resize import NO_BORDER
-from stopgrad.adaptation.guesses import BORDERS, SYMMETRIES, LabelledPart, contradicted, in_words
-from stopgrad.config.adapt import AdaptSettings
+from stopgrad.adaptation.detail import needs_full_size
+from stopgrad.adaptation.guesses import BORDERS, DETAIL, SYMMETRIES, LabelledPart, contradicted, in_words
+from stopgrad.adaptation.sources import find_sources
+from stopgrad.config.adapt import AdaptSettings, validate_adapt, without_detail
 from stopgrad.data.invariances import named_in, symmetries_in
 from stopgrad.data.sources import DataSettings
+from stopgrad.errors import UsageError
 from stopgrad.networks.adapted import Source
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.runs.processes import make_fabric
@@ -17,7 +21,7 @@ from stopgrad.stored.run import Run, RunFolder
 
 
 def given_to(loaded: LoadedRun) -> frozenset[str]:
-    """Return the symmetries and borders that the user has chosen for a run."""
+    """Return the symmetries, borders and detail that the user has chosen for a run."""
     settings, summary = loaded.settings, Run(loaded.folder.path).summary
     if isinstance(settings, AdaptSettings):
         return frozenset([*(settings.ignore or ()), *summary.get("adapted", {}).get("given", ())])
@@ -27,10 +31,11 @@ def given_to(loaded: LoadedRun) -> frozenset[str]:
 
 
 def guesses_of(loaded: LoadedRun) -> frozenset[str]:
-    """Return the other symmetries and borders that a run ignores."""
+    """Return the other symmetries and borders that a run ignores, and `DETAIL` if it ignores details."""
     borders: dict[str, Any] = {"trim": loaded.embedder.resize.trim}
     if isinstance(loaded.settings, AdaptSettings):
         ignored = SYMMETRIES.intersection(Run(loaded.folder.path).summary["adapted"]["ignored"])
+        ignored |= {DETAIL} if loaded.settings.omits_details else set()
         borders["focus"] = loaded.settings.focus or NO_BORDER
     else:
         ignored = symmetries_in(loaded.settings.make_views())
@@ -44,7 +49,13 @@ def wrong_guesses(
     focus = loaded.settings.focus if isinstance(loaded.settings, AdaptSettings) else None
     sources = [module for module in loaded.encoder.modules() if isinstance(module, Source)]
     guesses = guesses_of(loaded).difference(given)
-    return contradicted(guesses, folders, loaded.embedder.resize, focus, sources)
+    dropped = contradicted(guesses, folders, loaded.embedder.resize, focus, sources)
+    if DETAIL in guesses and isinstance(loaded.settings, AdaptSettings):
+        with suppress(UsageError):  # without the published weights, no other encoder could be made
+            (first,), _ = find_sources(loaded.settings.sources[:1])
+            if needs_full_size(folders, loaded.embedder.resize, sources, first):
+                dropped |= {DETAIL}
+    return dropped
 
 
 def adapt_without(
@@ -59,6 +70,9 @@ def adapt_without(
     kept = guesses_of(loaded).difference(dropped)
     # borders that are not dropped are guessed again, and so remain guesses
     borders = dict.fromkeys(BORDERS - given_to(loaded), NO_BORDER if BORDERS.intersection(dropped) else None)
+    if DETAIL in guesses_of(loaded):
+        settings = validate_adapt(without_detail(settings.model_dump()))
+        settings = settings.but(detail="full" if DETAIL in dropped else None)
     settings = settings.but(
         data=data, matters=tuple(sorted(SYMMETRIES - kept)), choose_by="rule", brief=True, device=device,
         **borders, **({} if seconds is None else {"images": None, "views": None}),

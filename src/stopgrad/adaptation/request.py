@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from stopgrad.config.adapt import AdaptSettings, validate_adapt
+from stopgrad.config.adapt import AdaptSettings, validate_adapt, without_detail
 from stopgrad.config.layers import section
 from stopgrad.config.parse import merge, read_yaml
 from stopgrad.data.finding.data_names import folder_of, is_own
@@ -106,8 +106,11 @@ def _still_valid(config: Mapping[str, Any], changes: Mapping[str, Any]) -> dict[
         then, now = section(config, "data"), section(changes, "data")
         if any(str(value) != str(then.get(key)) for key, value in now.items() if key != "opened"):
             stale |= {"trim", "focus"}
+        is_guess = config.get("detail") in ("low", "medium")
+        if config.get("sources") and ("detail" in changes or (stale and is_guess)):
+            config = without_detail(config)
         if "sources" in changes:
-            stale |= {"side", "published_size"}
+            stale |= {"side", "published_size", "detail"}
     return {key: value for key, value in config.items() if key not in stale}
 
 

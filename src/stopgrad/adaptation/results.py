@@ -17,6 +17,7 @@ from stopgrad.adaptation._batches import compare_batches
 from stopgrad.adaptation._versions import rule_options
 from stopgrad.adaptation.cheap_head import fit_cheap_head
 from stopgrad.adaptation.comparison import compare, pictures
+from stopgrad.adaptation.fast import made_fast
 from stopgrad.adaptation.features import Features, Unfinished, make_views
 from stopgrad.adaptation.fit import Embedded, Fitted
 from stopgrad.adaptation.labels import save_label_map
@@ -31,7 +32,6 @@ from stopgrad.evaluation.measures import measure
 from stopgrad.evaluation.passes import drawn
 from stopgrad.evaluation.probes import NOT_FEW, Probed, figures_of
 from stopgrad.evaluation.published import Prepared, Published
-from stopgrad.networks.adapted import Source
 from stopgrad.networks.encoders import Encoder, EncoderSettings
 from stopgrad.runs.build import DataFacts
 from stopgrad.runs.images import size_facts
@@ -81,9 +81,14 @@ def _write(
 ) -> dict[str, Any]:  # fmt: skip
     """Do the first process's part of `finish`."""
     settings, dataset = features.settings, features.dataset
+    encoder = _encoder_of(fitted, features)
+    if settings.fast:
+        share = fitted.about["published_share"]
+        encoder, parts, tried = made_fast(encoder, parts | {"pool": fitted.pool}, share, features.passes)
+        fitted = fitted._replace(pool=parts.pop("pool"), about=fitted.about | {"fast": tried})
     h = parts["test"].adapted
     with phase("Saving the encoder"):
-        result = _save(fitted, features.networks, settings, dataset, folder)
+        result = _save(encoder, fitted, settings, dataset, folder)
         _save_pictures(features, parts["test"], folder)
         if rule_options(settings).reuses_features and not dataset.train.is_stream:
             _keep_for_later(features, result.encoder, fitted.pool, parts, folder, began)
@@ -201,7 +206,9 @@ def _score(features: Features, parts: dict[str, Embedded], label_matrix: Tensor 
     (figures,) = figures_of([after], dataset, settings, features.passes.device)
     if before is None:
         return Scores(figures)
-    return Scores(figures, {"knn": before.knn}, before.copies(dataset))
+    # at a smaller size, the frozen network would look worse than it is
+    start = None if features.settings.omits_details else {"knn": before.knn}
+    return Scores(figures, start, before.copies(dataset))
 
 
 def _time_to_compare(started: float, limit: float | None, tested: int) -> float:
@@ -246,15 +253,19 @@ def _about(
     }
 
 
-def _save(
-    fitted: Fitted, sources: list[Source], settings: AdaptSettings, dataset: Dataset, folder: RunFolder
-) -> Prepared:
-    """Build the encoder, and write its checkpoint and its export. Each source normalises its own images."""
-    network, channels = fitted.head.on(sources).cpu(), dataset.channels
+def _encoder_of(fitted: Fitted, features: Features) -> Encoder:
+    network, settings = fitted.head.on(features.networks).cpu(), features.settings
     architecture = EncoderSettings(name=network.name, batch_norm="fixed", resize=settings.resize)
-    encoder = Encoder(network, architecture, channels, settings.view_size, network.head.out_features).eval()
-    facts = DataFacts.of(dataset)._replace(mean=(0.0,) * channels, std=(1.0,) * channels)
-    content = {"settings": checkpoint_settings(settings, architecture), "data": list(facts), "step": 0}
+    channels, width = features.dataset.channels, network.head.out_features
+    return Encoder(network, architecture, channels, settings.view_size, width).eval()
+
+
+def _save(
+    encoder: Encoder, fitted: Fitted, settings: AdaptSettings, dataset: Dataset, folder: RunFolder
+) -> Prepared:
+    """Write the checkpoint and the export. Each source normalises its own images."""
+    facts = DataFacts.of(dataset)._replace(mean=(0.0,) * encoder.channels, std=(1.0,) * encoder.channels)
+    content = {"settings": checkpoint_settings(settings, encoder), "data": list(facts), "step": 0}
     save_checkpoint(folder.checkpoint, content | {"learner": encoder.state_dict(prefix="encoder.")})
     result = Prepared(encoder, facts.mean, facts.std)
     save_export(folder, result, settings, dataset.train)

@@ -12,10 +12,11 @@ from stopgrad.config.messages import describe
 from stopgrad.config.schema import EvaluationSettings, RunSettings, StoredSettings, validate
 from stopgrad.data.sources import DataSettings
 from stopgrad.errors import UsageError
-from stopgrad.networks.encoders import EncoderSettings
+from stopgrad.networks.encoders import Encoder
 from stopgrad.stored.run import ADAPT
 
 Layers = Literal["objects", "shapes", "textures"]
+Detail = Literal["low", "medium", "full"]
 
 
 class SourceSettings(Frozen):
@@ -54,11 +55,15 @@ class AdaptSettings(StoredSettings):
     """Which layers and places of the networks are read. null: a mixture of all three."""
     published_share: float | None = Field(None, ge=0, le=1)
     """Share of the vectors' variance that is the frozen network's own vector. null: chosen for the images."""
+    detail: Detail | None = None
+    """How large the first network sees the images: at half of its full size, at two thirds, or at half and
+    also at the full size. null: guessed from them for the default network, and otherwise full."""
     published_size: int | None = Field(None, ge=0, le=2048)
     """Side in pixels at which that vector is computed. 0: at the size of the first source, without a pass of
-    its own. null: its full size, unless that source is given a size, or the time is too short."""
+    its own. null: its full size if detail is full, unless that source is given a size, or the time is too
+    short."""
     fast: bool = False
-    """Keep only the cheapest layers from which the vectors can be predicted."""
+    """Keep only the cheap encoder, if it predicts the vectors well enough."""
     fit: Fit = "squeeze"
     """How an image becomes square, as encoder.resize.fit of a training."""
     trim: Border | None = None
@@ -69,8 +74,8 @@ class AdaptSettings(StoredSettings):
     empty. There is none without that network's own pass, or with fast."""
     side: int | None = Field(None, ge=8, le=4096)
     """Side in pixels of the encoder's square. null: what the networks need."""
-    rule: Literal[1, 2, 3, 4] = 4
-    """Version of the automatic choices. Earlier runs have 1 to 3, so that they resume as they began."""
+    rule: Literal[1, 2, 3, 4, 5] = 5
+    """Version of the automatic choices. Earlier runs have 1 to 4, so that they resume as they began."""
     ridge: float | None = Field(None, ge=0, le=1000)
     """How much weak directions of the features are damped."""
     power: float | None = Field(None, ge=0, le=32)
@@ -107,6 +112,11 @@ class AdaptSettings(StoredSettings):
         return border and leaving_something(border)
 
     @property
+    def omits_details(self) -> bool:
+        """Whether ``detail`` does without the frozen network's full size."""
+        return self.detail in ("low", "medium") and not self.published_size
+
+    @property
     def view_size(self) -> int:
         """Side in pixels of the encoder's images: at least that of each network."""
         return max(self.side or 0, self.published_size or 0, self.window_size)
@@ -130,6 +140,13 @@ def validate_adapt(settings: Mapping[str, Any]) -> AdaptSettings:
         raise UsageError(describe(error, AdaptSettings)) from None
 
 
+def without_detail(settings: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a run's settings without ``detail`` and the sizes that have followed from it."""
+    first, *others = settings["sources"]
+    kept = {key: value for key, value in settings.items() if key not in ("detail", "published_size", "side")}
+    return kept | {"sources": [{**first, "size": None}, *others]}
+
+
 def stored_settings(settings: Mapping[str, Any]) -> RunSettings | AdaptSettings:
     """Return the settings of a run of either kind, from its `config.yaml` or its checkpoint."""
     if settings.get("method") != ADAPT:
@@ -137,7 +154,7 @@ def stored_settings(settings: Mapping[str, Any]) -> RunSettings | AdaptSettings:
     return validate_adapt({k: v for k, v in settings.items() if k not in ("encoder", "view_size")})
 
 
-def checkpoint_settings(settings: AdaptSettings, encoder: EncoderSettings) -> dict[str, Any]:
+def checkpoint_settings(settings: AdaptSettings, encoder: Encoder) -> dict[str, Any]:
     """Return the settings for a checkpoint. As in that of a training, they describe the encoder too."""
-    built = {"encoder": encoder.model_dump(mode="json"), "view_size": settings.view_size}
+    built = {"encoder": encoder.settings.model_dump(mode="json"), "view_size": encoder.image_size}
     return settings.model_dump(mode="json") | built

@@ -1,6 +1,7 @@
 """The cheap encoder of an adapted run: early layers of one of its networks, on small images, and a head.
 
 The head predicts the full encoder's vectors. The network is the full encoder's own, and is not stored again.
+The cascade asks it first, and ``adapt --fast`` makes it the encoder of the run.
 
 Shapes: N images, C channels, S side, F features, A principal axes, D width of the vectors.
 """
@@ -105,13 +106,12 @@ class EarlyLayers(nn.Module):
         self.side = round(size * full_side / window)
         margins = tuple(margin * self.side // full_side for margin in source.name.margins)
         self.source = copy.deepcopy(source).to(memory_format=torch.channels_last)
-        self.source.name = source.name._replace(size=size, margins=margins)
+        self.source.name = source.name._replace(size=size, margins=margins, roots=True)
         self.source.use(layers)
 
     def forward(self, images: Tensor) -> Tensor:
-        """Return the signed square roots of the features, in which a few strong ones dominate less."""
-        features = torch.cat(self.source(images.contiguous(memory_format=torch.channels_last)), dim=1)
-        return features.sign() * features.abs().sqrt()
+        """Return the features of all layers."""
+        return torch.cat(self.source(images.contiguous(memory_format=torch.channels_last)), dim=1)
 
     def of(self, part: Part, resize: Resize) -> tuple[Ints, Tensor]:
         """Return the rows of a part that can be read, and their features. Nothing is cached."""
@@ -158,6 +158,17 @@ def sources_of(encoder: Encoder) -> list[Source]:
     if not isinstance(encoder.body, Adapted):
         return []
     return [source for source in encoder.body.sources if isinstance(source, Source)]
+
+
+@torch.no_grad()
+def cheap_encoder(full: Encoder, head: CheapHead) -> Encoder:
+    """Return the cheap encoder as an adapted one of its own, which gives no novelty."""
+    layers = EarlyLayers(sources_of(full)[head.source], full.image_size, head.size, head.layers)
+    network = Adapted([layers.source], full.width)
+    network.centre.copy_(head.centre)
+    network.head.load_state_dict({"weight": head.weight.T * head.scale, "bias": head.bias})
+    settings = full.settings.but(name=network.name, resize=_quick(full.settings.resize))
+    return Encoder(network, settings, full.channels, layers.side, full.width).eval()
 
 
 def with_cheap_encoder(loaded: LoadedRun, head: CheapHead) -> LoadedRun:

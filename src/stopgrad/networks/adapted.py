@@ -4,7 +4,8 @@ It is built from its name, such as ``adapted/256/timm/resnet18@128[2c4,out]+patc
 the width of the vectors, and for each source its network, its image size and its layers. The layer ``out`` is
 the network's own vector. ``2c4`` is the feature map at the second of four depths, of which the central half
 (``c``, or ``a`` for all) is averaged over 4 x 4 cells. ``@224:16,16,16,16`` leaves out so many pixels of the
-encoder's image at the top, the bottom, the left and the right. Stored runs depend on this meaning.
+encoder's image at the top, the bottom, the left and the right. An ``r`` after the layers takes the signed
+square roots of their features, in which a few strong ones dominate less. Stored runs depend on this meaning.
 
 Shapes: B images, C channels, S image side, D joined features.
 """
@@ -28,7 +29,7 @@ Family = Literal["transformer", "convolutional", "patches", "opaque"]
 _LAYER = r"(?:out|[1-4][ac][1-9])"
 _SOURCE = re.compile(
     r"(?P<network>\(.+\)|[^@~()]+)(?:~(?P<stem>imagenet|cifar-pooled|cifar))?@(?P<size>[1-9]\d*)"
-    rf"(?::(?P<margins>\d+(?:,\d+){{3}}))?\[(?P<layers>{_LAYER}(?:,{_LAYER})*)\]"
+    rf"(?::(?P<margins>\d+(?:,\d+){{3}}))?\[(?P<layers>{_LAYER}(?:,{_LAYER})*)\](?P<roots>r)?"
 )
 Margins = tuple[int, ...]
 """Pixels at the top, the bottom, the left and the right."""
@@ -45,12 +46,13 @@ class SourceName(NamedTuple):
     size: int
     layers: tuple[str, ...] = (OUTPUT,)
     margins: Margins = NO_MARGINS
+    roots: bool = False
 
     def __str__(self) -> str:
         stem = "" if self.stem == "auto" else f"~{self.stem}"
         network = f"({self.network})" if re.search(r"[@(]", self.network) else self.network
         margins = f":{','.join(map(str, self.margins))}" if any(self.margins) else ""
-        return f"{network}{stem}@{self.size}{margins}[{','.join(self.layers)}]"
+        return f"{network}{stem}@{self.size}{margins}[{','.join(self.layers)}]{'r' * self.roots}"
 
 
 def parse_name(name: str) -> tuple[int, list[SourceName]]:
@@ -73,6 +75,7 @@ def _source_name(match: re.Match[str]) -> SourceName:
         int(match["size"]),
         tuple(match["layers"].split(",")),
         tuple(map(int, match["margins"].split(","))) if match["margins"] else NO_MARGINS,
+        bool(match["roots"]),
     )
 
 
@@ -144,10 +147,13 @@ class Source(nn.Module):
             vector, maps = self._maps(images)
         if self.precision == "bf16":
             vector, maps = vector.float(), [one.float() for one in maps]
-        return [
+        features = [
             vector if layer == OUTPUT else pool(maps[int(layer[0]) - 1], layer[1] == "c", int(layer[2]))
             for layer in self.name.layers
         ]
+        if self.name.roots:  # the bound keeps the gradient at 0 finite
+            return [one.sign() * one.abs().clamp(min=1e-12).sqrt() for one in features]
+        return features
 
     @torch.no_grad()
     def widths(self) -> list[int]:

@@ -92,6 +92,11 @@ def about(source: str, licence: str | None = None) -> Download:
     return Download(folder, licence, size, bool(here))
 
 
+def is_at_hand(source: str) -> bool:
+    """Whether weights can be loaded without a connection."""
+    return bool(_cached(source)) if source.startswith(HUB) else Path(source).exists()
+
+
 def cached_file(source: str, file: str) -> str | None:
     """Return the path of a model's file if the hub's cache has it."""
     model = _Model.of(source)

@@ -109,11 +109,9 @@ def build_embedder(
     ).for_batches_of(encoder)  # fmt: skip
 
 
-def adapted_embedder(
-    settings: AdaptSettings, resize: Resize, device: torch.device, shares: Shares
-) -> Embedder:
+def adapted_embedder(size: int, resize: Resize, device: torch.device, shares: Shares) -> Embedder:
     """Return the embedder of an adapted encoder, whose sources normalise images and choose the precision."""
-    embedder = Embedder(settings.view_size, device, lambda x: x, nullcontext, shares=shares, resize=resize)
+    embedder = Embedder(size, device, lambda x: x, nullcontext, shares=shares, resize=resize)
     return embedder.for_many_maps()
 
 

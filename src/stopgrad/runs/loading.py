@@ -157,7 +157,7 @@ def load_run(
     refuse_unused(module, own.name, path)
     place = torch.device(resolve_device(device)) if fabric is None else fabric.device
     shares = ALONE if fabric is None else Shares(fabric.global_rank, fabric.world_size, place)
-    embedder = adapted_embedder(settings, own.resize, place, shares)
+    embedder = adapted_embedder(content["settings"]["view_size"], own.resize, place, shares)
     numbers = frozen_precision(settings.precision if numbers == "auto" else numbers, place)
 
     @cache

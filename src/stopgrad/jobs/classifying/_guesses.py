@@ -1,21 +1,23 @@
-"""Notice where a run's guesses hide what matters: a trimmed border, or an ignored flip or turn."""
+"""Notice where a run's guesses hide what matters: a trimmed border, a flip or turn, or fine details."""
 
 from contextlib import suppress
 
 import numpy as np
 
 from stopgrad._utils.shell import quote
-from stopgrad.adaptation.guesses import BORDERS, FEWEST, LabelledPart
-from stopgrad.adaptation.readapt import given_to, wrong_guesses
+from stopgrad.adaptation.guesses import BORDERS, DETAIL, FEWEST, SYMMETRIES, LabelledPart
+from stopgrad.adaptation.readapt import given_to, guesses_of, wrong_guesses
 from stopgrad.classifiers.labels import RANDOM
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying._classification import Classification
 from stopgrad.jobs.fitting import Predictions
 from stopgrad.jobs.images import EmbeddedImages
+from stopgrad.labels.record.known import KnownLabels
+from stopgrad.networks.hub import is_at_hand
 
 CONFUSED = 0.2
-"""Share of the labels of two classes that are taken for each other before the guesses are tested."""
+"""Share of images that are taken for another class before a guess is tested."""
 CUT_OFF = "cut off"
 """A value of the column ``flag``."""
 
@@ -37,12 +39,44 @@ def flag_cut_off(embedded: EmbeddedImages, predictions: Predictions) -> None:
 
 
 def note_wrong_guesses(result: Classification) -> None:
-    """Test the guessed flips and turns on the two classes that are most often confused, if that is often.
+    """Test the run's guesses if classes are often confused.
 
     `classify` changes no encoder, so it names the command that does.
     """
-    known, source, figures = result.known, result.embedded.source, result.predictions.figures
-    if known is None or not source.own or not (confusions := figures.get("confusions")):
+    if result.known is None or not result.embedded.source.own or not result.predictions.model.classes:
+        return
+    with suppress(UsageError, KeyError):  # the summary names the guesses, and the encoder works without it
+        _note_details(result, result.known)
+        _note_symmetries(result, result.known)
+
+
+def _note_details(result: Classification, known: KnownLabels) -> None:
+    """The test takes seconds, so it is repeated only when the labels have doubled or have a new class."""
+    source, labels = result.embedded.source, known.labels
+    loaded, settings = source.loaded, source.loaded.settings
+    if not isinstance(settings, AdaptSettings) or DETAIL not in guesses_of(loaded):
+        return
+    columns = result.predictions.columns
+    sure = [one for one, label in zip(columns["confidence"], columns["label"], strict=True) if label is None]
+    if not sure or np.mean(sure) > 1 - CONFUSED or not is_at_hand(settings.sources[0].weights):
+        return
+
+    def tested() -> str:
+        examples = LabelledPart(result.embedded.part, labels.index, known.groups)
+        return str(bool(wrong_guesses(loaded, [examples], given=BORDERS | SYMMETRIES)))
+
+    about = f"{DETAIL} {int(labels.known.sum()).bit_length()} {sorted(labels.classes)}"
+    if loaded.remembered(about, tested) == str(True):
+        result.notes.append(
+            "the encoder leaves out fine details, but they tell your classes apart; for an encoder that sees "
+            f"them, run: stopgrad refit {quote(str(source.run))} --out NEW_RUN"
+        )
+
+
+def _note_symmetries(result: Classification, known: KnownLabels) -> None:
+    """Test the guessed flips and turns on the two classes that are most often confused."""
+    source, figures = result.embedded.source, result.predictions.figures
+    if not (confusions := figures.get("confusions")):
         return
     pair = sorted((confusions[0]["label"], confusions[0]["predicted"]))
     wrong = sum(one["images"] for one in confusions if sorted((one["label"], one["predicted"])) == pair)
@@ -52,10 +86,7 @@ def note_wrong_guesses(result: Classification) -> None:
         return
     examples = LabelledPart(result.embedded.part, np.where(in_pair, known.labels.index, -1), known.groups)
     loaded, run = source.loaded, quote(str(source.run))
-    dropped = frozenset[str]()
-    with suppress(UsageError, KeyError):  # the summary names the guesses, and the encoder works without it
-        dropped = wrong_guesses(loaded, [examples], given=BORDERS)
-    if dropped:
+    if dropped := wrong_guesses(loaded, [examples], given={*BORDERS, DETAIL}):
         changes = " and ".join({"flip": "flips", "rotation": "turns"}[name] for name in sorted(dropped))
         command = "refit" if isinstance(loaded.settings, AdaptSettings) else "finetune"
         result.notes.append(

@@ -45,8 +45,9 @@ class Improvement(NamedTuple):
         """The time and the steps, which the page shows before it starts."""
         if not self.finetunes:
             return (
-                "Usually less than a minute: your labels test the encoder's guess that flips, turns or a "
-                "border do not matter. If it is wrong, the encoder is made again, which takes longer."
+                "Usually less than a minute: your labels test the encoder's guess that flips, turns, a "
+                "border or fine details do not matter. If it is wrong, the encoder is made again, which "
+                "takes longer."
             )
         if not self.refits:
             return f"About {MINUTES} minutes: the network is trained further with your labels."

@@ -28,7 +28,7 @@ def improvement_of(work: Labelling) -> Improvement | None:
 
 
 def has_wrong_guess(work: Labelling) -> bool:
-    """Return whether the labels contradict a flip, turn or border that the run ignores."""
+    """Return whether the labels contradict a guess of the run."""
     loaded = work.source.loaded
     return bool(wrong_guesses(loaded, [LateLabels.read(loaded, work.record).examples()]))
 

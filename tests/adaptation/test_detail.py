@@ -1,0 +1,165 @@
+"""The frozen network runs at its full size only where that pays, and labels overrule this guess."""
+
+from dataclasses import replace
+from pathlib import Path
+from unittest.mock import Mock
+
+import numpy as np
+import pytest
+import torch
+from PIL import Image
+
+import stopgrad as sg
+from stopgrad.adaptation import detail
+from stopgrad.adaptation._solving import choose_features
+from stopgrad.adaptation.guesses import LabelledSquares
+from stopgrad.adaptation.head import FeatureLayout, Sample
+from stopgrad.adaptation.readapt import guesses_of
+from stopgrad.adaptation.request import settings_for
+from stopgrad.config.adapt import AdaptSettings
+from stopgrad.networks.adapted import parse_name
+from stopgrad.runs.loading import load_run
+from stopgrad.stored.run import Run
+
+from .conftest import settings_of
+from .test_choices import planned
+from .tiny_networks import publish
+
+pytestmark = pytest.mark.usefixtures("quick_runs")
+COUNT = 40
+
+
+@pytest.fixture(scope="module")
+def fine(tmp_path_factory):
+    """A network of 256 pixels, and images whose classes differ only in lines that are one pixel wide."""
+    folder, random = tmp_path_factory.mktemp("fine"), np.random.default_rng(0)
+    torch.manual_seed(0)
+    source = publish("test_vit", folder, 256, img_size=256)
+    lines = (np.tile([-60, 60], (256, 128)) * np.hanning(256))[..., None]  # no edge shows at half the size
+    (folder / "images").mkdir()
+    for number in range(COUNT):
+        pixels = random.uniform(108, 148, (32, 32, 3)).repeat(8, 0).repeat(8, 1)
+        pixels += lines if number % 2 else lines.transpose(1, 0, 2)
+        Image.fromarray(pixels.astype(np.uint8)).save(folder / f"images/{number:02}.png")
+    return folder / "images", source
+
+
+@pytest.fixture
+def adapt(fine, tmp_path, monkeypatch):
+    """Adapt as if the network were the default one, and did not know the images."""
+    images, source = fine
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("stopgrad.adaptation.inputs.DEFAULTS", {source["weights"]: ""})
+    monkeypatch.setattr(detail, "FEWEST_IMAGES", 20)
+    monkeypatch.setattr(detail, "LARGE", 300)
+    settings = {"sources": [source], "views": 1, "width": 8, "ignore": "none", "precision": "fp32"}
+    settings |= {"brief": True, "quiet": True}
+    return lambda out, **changes: sg.adapt(changes.pop("data", images), out, **settings | changes)
+
+
+def sizes_of(run):
+    return [source.size for source in parse_name(Run(Path(run)).summary["adapted"]["encoder"])[1]]
+
+
+def table(classes):
+    rows = "".join(f"{number:02}.png,{name}\n" for number, name in enumerate(classes))
+    Path("labels.csv").write_text(f"id,label\n{rows}", encoding="utf-8")
+    return "labels.csv"
+
+
+@pytest.mark.parametrize(
+    ("known", "side", "expected"), [(0, 64, "low"), (0, 150, "low"), (0, 360, "medium"), (0.01, 32, "full")]
+)
+def test_any_sign_that_the_network_knows_the_images_keeps_the_full_size(known, side, expected):
+    assert detail.detail_for(known, side) == expected
+
+
+@pytest.mark.parametrize(
+    ("chosen", "first", "published"), [("low", 112, 0), ("medium", 154, 0), ("full", 112, 224)]
+)
+def test_the_plan_follows_the_detail(chosen, first, published):
+    plan = replace(planned(None, detail=chosen), focus=(20, 20, 20, 20))
+    assert (plan.sizes, plan.published_size) == ([first, 128], published)
+    assert any(plan.settings.focus) == bool(published)
+    assert "may be worse" not in (said := "".join(plan.lines()))
+    assert ("detail=full" in said) == (not published)
+
+
+@pytest.mark.parametrize(("gain", "expected"), [(0.0, False), (0.3, False), (3.0, True)])
+def test_the_full_size_must_add_clearly_to_what_labels_know(gain, expected):
+    torch.manual_seed(0)
+    classes = torch.arange(120) % 4
+    tested = LabelledSquares(torch.empty(0), classes, torch.zeros(120), torch.arange(120))
+    small, full = (torch.randn(120, 8) + signal * torch.eye(4, 8)[classes] for signal in (2, gain))
+    assert detail.explains_more(tested, small - small.mean(0), full - full.mean(0)) == expected
+
+
+@pytest.mark.parametrize(
+    ("change", "settings", "source"),
+    [(0.1, {}, 1), (9, {}, None), (0.1, {"rule": 4}, None), (0.1, {"ignore": ["flip"]}, None)],
+)
+def test_known_images_pass_the_frozen_network_only_once(change, settings, source):
+    torch.manual_seed(0)
+    features = torch.randn(60, 1, 48) + change * torch.randn(60, 2, 48)
+    layouts = [FeatureLayout(family, 1, {"out": 16}) for family in ("transformer", "convolutional")]
+    sample = Sample(layouts, features, torch.arange(60), 0)
+    assert choose_features(sample, AdaptSettings(detail="full", **settings), None).candidate.source == source
+
+
+@pytest.mark.parametrize(
+    ("known", "changes", "expected"),
+    [
+        (0.0, {}, "low"),
+        (0.2, {}, "full"),
+        (0.0, {"images": 16}, "full"),
+        (0.0, {"rule": 4}, None),
+        (0.0, {"published_size": 256}, None),
+    ],
+)
+def test_what_is_guessed(known, changes, expected, adapt, monkeypatch):
+    monkeypatch.setattr(detail, "how_well_known", lambda *_: known)
+    plan = adapt(None, plan=True, **changes)
+    assert (plan["detail"], plan["published_size"]) == (expected, 0 if expected == "low" else 256)
+
+
+def test_later_labels_get_the_full_size_if_they_need_it(adapt, fine, monkeypatch):
+    adapt("run")
+    assert (settings_of(Path("run")).detail, sizes_of("run")) == ("low", [128])
+    monkeypatch.setattr(detail, "_features", passes := Mock(wraps=detail._features))
+
+    def notes(run, classes):
+        return " ".join(sg.classify(run, labels=table(classes), out="classes.csv", quiet=True)["notes"])
+
+    assert "fine details" not in notes("run", "xxyy" * 7)
+    sg.refit("run", "labels.csv", "same", quiet=True)
+    assert (sizes_of("same"), guesses_of(load_run(Path("same")))) == ([128], {"detail"})
+    assert "stopgrad refit run" in notes("run", "ab" * 14)
+    passes.reset_mock()
+    assert "stopgrad refit run" in notes("run", "ab" * 15)
+    assert not passes.called
+    said = sg.refit("run", "labels.csv", "better", quiet=True)["adapted"]["notes"]
+    assert "no longer ignores fine details" in " ".join(said)
+    assert (sizes_of("better")[-1], guesses_of(load_run(Path("better")))) == (256, set())
+    classes = sg.classify("better", out="better.csv", quiet=True).table["class"]
+    assert "".join(classes) == "ab" * (COUNT // 2)
+
+
+def test_labels_at_the_start_overrule_the_guess_but_not_the_user(adapt, fine):
+    data = {"name": str(fine[0]), "labels": table("ab" * (COUNT // 2))}
+    assert adapt(None, data=data, plan=True)["detail"] == "full"
+    assert adapt("run", data=data, detail="low")["start"] is None
+    assert not guesses_of(load_run(Path("run")))
+
+
+def test_a_guess_is_not_trusted_for_other_images(tmp_path):
+    sources = [{"weights": "first", "size": 154}, {"weights": "second", "size": 128}]
+    found = AdaptSettings(data={"name": "mine"}, sources=sources, detail="medium", published_size=0)
+    (config := tmp_path / "config.yaml").write_text(found.to_yaml())
+
+    def sizes(changes):
+        settings = settings_for(changes, config, None, False)
+        return settings.detail, settings.published_size, [source.size for source in settings.sources]
+
+    assert sizes({"data": {"name": "mine"}}) == ("medium", 0, [154, 128])
+    assert sizes({"data": {"name": "other"}}) == (None, None, [None, 128])
+    assert sizes({"detail": "full"}) == ("full", None, [None, 128])
