@@ -80,6 +80,8 @@ def test_any_sign_that_the_network_knows_the_images_keeps_the_full_size(known, s
 def test_the_plan_follows_the_detail(chosen, first, published):
     plan = replace(planned(None, detail=chosen), focus=(20, 20, 20, 20))
     assert (plan.sizes, plan.published_size) == ([first, 128], published)
+    assert planned(None, train=500, detail=chosen).views == (1 if published else 3)
+    assert plan.settings.view_size >= 1.5 * first
     assert any(plan.settings.focus) == bool(published)
     assert "may be worse" not in (said := "".join(plan.lines()))
     assert ("detail=full" in said) == (not published)

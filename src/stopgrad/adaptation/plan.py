@@ -25,6 +25,9 @@ SHARES = (HALF, 0.375, 0.25)
 """Image sizes of the sources, as shares of the usual one."""
 MEDIUM = 0.6875
 """The first source's share in place of HALF, if ``detail`` is medium."""
+SHARP, PAIRS = 1.5, 1500
+"""Without the full size, the solved head counts more. So its views are cropped from squares that are so much
+larger than the first source's images, and a run without a time limit has at least so many."""
 SAMPLE = 2000
 """Largest number of images, and of views, whose features are held in memory for the choices."""
 FEWEST, FEW = 32, 100
@@ -115,6 +118,8 @@ class Plan:
         # without the frozen network, nothing would see the outskirts
         focus = (given.focus or self.focus) if size and not given.fast else NO_BORDER
         side = given.side or (resize.before_crop(size) if resize.fit == "crop" else size) or None
+        if given.omits_details:
+            side = side or round(SHARP * self.sizes[0])
         return given.but(
             sources=sources, images=self.images, views=self.views, published_size=size, focus=focus, side=side
         )
@@ -209,8 +214,8 @@ class Plan:
         most = min(self.train, given.images or (SAMPLE if given.fast else self.train))
         if self.limit is None:
             images = min(most, given.images or (UNTIMED_SLOW if slow else UNTIMED))
-            views = given.views or min(MOST_VIEWS, max(1, SAMPLE // 4 // images))
-            return replace(self, images=images, views=views)
+            views = math.ceil(PAIRS / images) if given.omits_details else max(1, SAMPLE // 4 // images)
+            return replace(self, images=images, views=given.views or min(MOST_VIEWS, views))
         for hurried, share in product((False, True), SHARES):
             images = min(most, FEWEST if share == SHARES[-1] else FEW)
             plan = replace(self, hurried=hurried, share=share, images=images, views=given.views or 1)
