@@ -53,7 +53,7 @@ def adapt(fine, tmp_path, monkeypatch):
     monkeypatch.setattr(detail, "FEWEST_IMAGES", 20)
     monkeypatch.setattr(detail, "LARGE", 300)
     settings = {"sources": [source], "views": 1, "width": 8, "ignore": "none", "precision": "fp32"}
-    settings |= {"brief": True, "quiet": True}
+    settings |= {"side": 256, "brief": True, "quiet": True}
     return lambda out, **changes: sg.adapt(changes.pop("data", images), out, **settings | changes)
 
 

@@ -207,7 +207,7 @@ def _score(features: Features, parts: dict[str, Embedded], label_matrix: Tensor 
     if before is None:
         return Scores(figures)
     # at a smaller size, the frozen network would look worse than it is
-    start = None if features.settings.omits_details else {"knn": before.knn}
+    start: Figures | None = None if features.settings.omits_details else {"knn": before.knn}
     return Scores(figures, start, before.copies(dataset))
 
 
