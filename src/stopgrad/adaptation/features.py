@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property, partial
 from pathlib import Path
-from typing import Any, Literal
+from typing import TYPE_CHECKING, Any, Literal
 
 import torch
 from torch import Tensor
@@ -27,10 +27,12 @@ from stopgrad.errors import UsageError
 from stopgrad.evaluation.passes import Passes, Version, Way, viewed, whole
 from stopgrad.evaluation.shares import Shares
 from stopgrad.networks.adapted import Joined, Source
-from stopgrad.runs.fabric import Fabric
 from stopgrad.runs.processes import on_first, to_first
 from stopgrad.stored.checkpoint import load_tensors, save_tensors
 from stopgrad.stored.formats import CACHE
+
+if TYPE_CHECKING:  # `classify` uses this file, and must start without Fabric
+    from stopgrad.runs.fabric import Fabric
 
 BLOCK = 256
 """Number of images whose features are saved together."""
@@ -54,7 +56,7 @@ class Cache:
     """
 
     folder: Path
-    fabric: Fabric
+    fabric: "Fabric"
     is_shared: bool = False
 
     def read(self, name: str) -> Any:
