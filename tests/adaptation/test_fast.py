@@ -9,6 +9,7 @@ from stopgrad.embedding.cheap import CheapHead
 from stopgrad.embedding.on_demand import FolderVectors
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inputs import Inputs
+from stopgrad.jobs.provenance import Provenance
 from stopgrad.networks.adapted import parse_name
 from stopgrad.stored.run import RunFolder
 
@@ -61,3 +62,10 @@ def test_the_fast_encoder_is_exported(adapt, monkeypatch):
     run, about = adapt("fast", fast=True)
     assert about["fast"][0]["taken"]
     assert sg.export(run, "onnx")["max_difference"] < 2e-4
+
+
+def test_the_methods_name_the_regression(adapt, monkeypatch):
+    monkeypatch.setattr("stopgrad.adaptation.fast.LEAST", 0)
+    said = Provenance().describe(adapt("fast", fast=True, choose_by="rule")[0])
+    assert "at 40 and 64 pixels" in said
+    assert said.endswith("from the early layers of one of these networks (test_resnet) at 40 pixels.")

@@ -10,8 +10,10 @@ from stopgrad.errors import UsageError
 from stopgrad.jobs.finetuning.delivery import checksum_of_run
 from stopgrad.methods.catalog import CATALOG
 from stopgrad.methods.citations import NETWORKS, Citations
+from stopgrad.networks.adapted import parse_name
 from stopgrad.networks.hub import HUB
 from stopgrad.networks.patches import PATCHES
+from stopgrad.networks.timm_names import TIMM_PREFIX
 from stopgrad.networks.weights import PRETRAINED
 from stopgrad.stored.private_paths import without_paths
 from stopgrad.stored.run import Run, RunFolder
@@ -56,9 +58,12 @@ class Provenance:
 
     def _adapted(self, run: Run) -> str:
         about: Any = run.summary.get("adapted") or {}
+        cheap = parse_name(about["encoder"])[1][0] if "encoder" in about else None
+        if cheap and cheap.roots:  # it has learned from the full encoder, whose name is not kept
+            about = {key: value for key, value in about.items() if key != "encoder"}
         sources = [
             self._network(one["weights"], one.get("model"))
-            + f" at {one.get('size')} pixels" * bool(one.get("size"))
+            + _at_sizes(one.get("size"), 0 if number else run.settings.get("published_size"), about)
             for number, one in enumerate(run.settings.get("sources", ()))
             if _is_used(number, one, about)
         ]
@@ -68,10 +73,17 @@ class Provenance:
             return says
         images = f"{count:,} images" if (count := run.settings.get("images")) else "the images"
         labels = ", and to labels" if about.get("labels_used") else ""
-        return (
-            f"{says} No network was trained. A linear map of the features was fitted to {images} by "
+        says += (
+            f" No network was trained. A linear map of the features was fitted to {images} by "
             f"canonical correlation analysis between randomly changed views of each{labels}."
         )
+        if cheap and cheap.roots:
+            says += (
+                " For speed, these vectors were then replaced by a ridge regression's prediction of them "
+                f"from the early layers of one of these networks ({cheap.network.removeprefix(TIMM_PREFIX)}) "
+                f"at {cheap.size} pixels."
+            )
+        return says
 
     def _teacher(self, run: Run) -> str:
         about = run.summary.get("finetuned") or {}
@@ -106,6 +118,19 @@ class Provenance:
         return says
 
 
+def _at_sizes(size: int | None, published: int | None, about: dict[str, Any]) -> str:
+    """Say at which sizes a source runs. The frozen vector may have a pass of its own, or the only one."""
+    sizes = {size}
+    if published and _has_frozen_vector(about) and f"@{published}" in about.get("encoder", f"@{published}"):
+        sizes = {published} if (about.get("chosen") or {}).get("source") else {size, published}
+    listed = " and ".join(map(str, sorted(filter(None, sizes))))
+    return listed and f" at {listed} pixels"
+
+
+def _has_frozen_vector(about: dict[str, Any]) -> bool:
+    return bool(about.get("published_share", 0) != 0)  # `refit` keeps the vector, but not its share
+
+
 def _is_used(number: int, source: dict[str, Any], about: dict[str, Any]) -> bool:
     """Whether a source is in the encoder. Labels or ``fast`` may have left it out."""
     weights = source["weights"]
@@ -113,4 +138,4 @@ def _is_used(number: int, source: dict[str, Any], about: dict[str, Any]) -> bool
     if network and "encoder" in about:
         return network in about["encoder"]
     chosen = (about.get("chosen") or {"source": 0 if about else None})["source"]
-    return chosen in (None, number) or bool(number == 0 and about.get("published_share"))
+    return chosen in (None, number) or (number == 0 and _has_frozen_vector(about))

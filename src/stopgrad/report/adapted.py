@@ -67,9 +67,10 @@ def choice(run: Run) -> str:
         layers = LAYERS.get(one.get("layers", ""), "the network's own vectors")
         return [text(value) for value in (layers, used, *map(one.get, ("views", "ridge", "power")))]
 
-    head = ("layers", "sources", "views", "ridge", "power")
+    head, size = ("layers", "sources", "views", "ridge", "power"), run.settings.get("published_size")
     facts = [
         ("networks", text(", ".join(f"{one['weights']} at {one['size']} pixels" for one in sources))),
+        *([("frozen vector", text(f"{sources[0]['weights']} at {size} pixels"))] if size else []),
         ("images", text(run.settings.get("images"))),
         ("views of each", text(run.settings.get("views"))),
         *(
