@@ -1,5 +1,8 @@
 """The frozen network runs at its full size only where that pays, and labels overrule this guess."""
 
+import subprocess
+import sys
+import time
 from dataclasses import replace
 from pathlib import Path
 from unittest.mock import Mock
@@ -14,12 +17,14 @@ from stopgrad.adaptation import detail
 from stopgrad.adaptation._solving import choose_features
 from stopgrad.adaptation.guesses import LabelledSquares
 from stopgrad.adaptation.head import FeatureLayout, Sample
-from stopgrad.adaptation.readapt import guesses_of
+from stopgrad.adaptation.plan import without_detail
+from stopgrad.adaptation.readapt import adapt_without, guesses_of
 from stopgrad.adaptation.request import settings_for
 from stopgrad.config.adapt import AdaptSettings
+from stopgrad.jobs.provenance import Provenance
 from stopgrad.networks.adapted import parse_name
 from stopgrad.runs.loading import load_run
-from stopgrad.stored.run import Run
+from stopgrad.stored.run import Run, RunFolder
 
 from .conftest import settings_of
 from .test_choices import planned
@@ -165,3 +170,77 @@ def test_a_guess_is_not_trusted_for_other_images(tmp_path):
     assert sizes({"data": {"name": "mine"}}) == ("medium", 0, [154, 128])
     assert sizes({"data": {"name": "other"}}) == (None, None, [None, 128])
     assert sizes({"detail": "full"}) == ("full", None, [None, 128])
+
+
+def test_a_guess_stays_one_when_the_run_is_repeated(adapt):
+    adapt("run")
+    sg.adapt(out="again", config="run/config.yaml", seed=1, quiet=True)
+    assert (sizes_of("again"), guesses_of(load_run(Path("again")))) == ([128], {"detail"})
+    found = sg.Adapter.load("run").get_params()
+    assert (found.get("detail"), found.get("published_size"), found["sources"][0].get("size")) == (None,) * 3
+
+
+def test_a_given_detail_stays_given_when_the_run_is_made_again(adapt):
+    adapt("run", detail="low")
+    loaded = load_run(Path("run"))
+    adapt_without({"flip"}, loaded, loaded.settings.data, RunFolder(Path("again")))
+    assert (sizes_of("again"), guesses_of(load_run(Path("again")))) == ([128], set())
+    assert sg.Adapter.load("run").get_params()["detail"] == "low"
+
+
+@pytest.mark.parametrize(
+    ("published", "side", "kept"), [(0, 231, None), (224, 256, None), (0, 448, 448), (224, 448, 448)]
+)
+def test_a_side_that_the_user_has_set_outlasts_the_detail(published, side, kept):
+    settings = {"sources": [{"weights": "first", "size": 154}], "published_size": published, "side": side}
+    assert without_detail(settings).get("side") == kept
+
+
+@pytest.mark.parametrize(("chosen", "views", "kept"), [("low", 3, None), ("full", 1, None), ("low", 1, 1)])
+def test_the_number_of_views_follows_the_detail_unless_it_was_set(chosen, views, kept):
+    settings = planned(None, train=500, detail=chosen).settings.but(views=views)
+    assert without_detail(settings.model_dump()).get("views") == kept
+
+
+def test_a_fast_encoder_has_no_detail_to_guess(adapt, fine, sources, monkeypatch):
+    monkeypatch.setattr("stopgrad.adaptation.fast.explained", lambda *_: 1.0)
+    assert adapt("run", sources=[fine[1], sources[0]], fast=True)["adapted"]["fast"][0]["taken"]
+    assert settings_of(Path("run")).detail == "low"
+    assert not guesses_of(load_run(Path("run")))
+
+
+def test_classify_tests_only_the_labels_that_refit_learns(adapt):
+    adapt("run")
+    rows = "".join(f"{n:02}.png,{'ab'[n % 2]},{'random' if n > 1 else 'chosen'}\n" for n in range(28))
+    Path("labels.csv").write_text(f"id,label,asked\n{rows}", encoding="utf-8")
+    notes = sg.classify("run", labels="labels.csv", out="classes.csv", quiet=True)["notes"]
+    assert not sg.refit("run", "labels.csv", "same", quiet=True)["adapted"]["refit"]["dropped"]
+    assert "fine details" not in " ".join(notes)
+
+
+def test_the_time_of_the_guess_does_not_refuse_a_plan_that_has_fitted(adapt, monkeypatch):
+    now = time.monotonic
+
+    def slowly(*_):
+        monkeypatch.setattr("stopgrad.adaptation.inputs.time", Mock(monotonic=lambda: now() + 600))
+        return 0.0
+
+    monkeypatch.setattr(detail, "how_well_known", slowly)
+    plan = adapt(None, plan=True, time="10m")
+    assert (plan["detail"], plan["published_size"]) == ("low", 0)
+
+
+@pytest.mark.parametrize(
+    ("source", "published", "share", "said"),
+    [(None, 0, 0.3, "112"), (None, 224, 0.3, "112 and 224"), (1, 224, 0.9, "224"), (1, 224, None, "224")],
+)
+def test_the_methods_give_the_sizes_at_which_the_network_runs(source, published, share, said):
+    sources = [{"weights": "hf:mine/first", "size": 112}, {"weights": "hf:mine/second", "size": 128}]
+    about = {"chosen": {"source": source}, "published_share": share}
+    run = Mock(settings={"sources": sources, "published_size": published}, summary={"adapted": about})
+    assert f"mine/first at {said} pixels and the" in Provenance()._adapted(run)
+
+
+def test_classify_can_test_the_guess_without_the_import_of_fabric():
+    code = "import sys, stopgrad.jobs.classifying.classify; sys.exit('lightning_fabric' in sys.modules)"
+    assert subprocess.run([sys.executable, "-c", code], check=False, timeout=120).returncode == 0

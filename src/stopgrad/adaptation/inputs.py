@@ -3,6 +3,7 @@
 import hashlib
 import time
 from collections.abc import Collection, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 
@@ -116,7 +117,10 @@ class AdaptInputs:
             traits = self.traits(Framing.of(planned.settings))
             given = given.but(detail=given.detail or self._guessed_detail(planned, traits))
         planned = replace(planned, given=given, traits=traits, spent=time.monotonic() - started)
-        return replace(planned, share=HALF, hurried=False).fitted(slow) if given.omits_details else planned
+        if given.omits_details:
+            with suppress(UsageError):  # the smallest run has fitted the time before the guess
+                return replace(planned, share=HALF, hurried=False).fitted(slow)
+        return planned
 
     def _guessed_detail(self, planned: Plan, traits: Traits) -> Detail | None:
         """Return None where there is nothing to guess. The rule's thresholds are the default network's."""

@@ -64,7 +64,8 @@ def run(
     """
     fabric = fabric or launch(settings)
     given = [name for name in sorted(BORDERS) if any(getattr(settings, name) or ())]
-    given += [DETAIL] * settings.omits_details
+    # a run's own config.yaml has the sizes too, and does not tell whether its detail was a guess
+    given += [DETAIL] * (settings.omits_details and None in (settings.published_size, settings.side))
     resumed, ended = fabric.broadcast((folder.config.exists(), folder.summary.exists()))
     if resumed and ended:
         with peers(fabric):

@@ -4,7 +4,7 @@ All times are in seconds.
 """
 
 import math
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import product
 from typing import Any
@@ -214,8 +214,7 @@ class Plan:
         most = min(self.train, given.images or (SAMPLE if given.fast else self.train))
         if self.limit is None:
             images = min(most, given.images or (UNTIMED_SLOW if slow else UNTIMED))
-            views = math.ceil(PAIRS / images) if given.omits_details else max(1, SAMPLE // 4 // images)
-            return replace(self, images=images, views=given.views or min(MOST_VIEWS, views))
+            return replace(self, images=images, views=given.views or _views(images, given.omits_details))
         for hurried, share in product((False, True), SHARES):
             images = min(most, FEWEST if share == SHARES[-1] else FEW)
             plan = replace(self, hurried=hurried, share=share, images=images, views=given.views or 1)
@@ -288,6 +287,25 @@ class Plan:
             tried = replace(self, **{name: middle})
             best, most = (tried, most) if tried.seconds <= room else (best, middle - 1)
         return best
+
+
+def _views(images: int, omits_details: bool) -> int:
+    """Return the number of views of each image in a run without a time limit."""
+    return min(MOST_VIEWS, math.ceil(PAIRS / images) if omits_details else max(1, SAMPLE // 4 // images))
+
+
+def without_detail(settings: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a run's settings without ``detail`` and the sizes and views that have followed from it."""
+    first, *others = settings["sources"]
+    side, published = settings.get("side") or 0, settings.get("published_size")
+    # no preprocessing cuts off a third, so a side beyond that is the user's too
+    is_given = side > SHARP * published if published else side != round(SHARP * (first.get("size") or 0))
+    followed = {"detail", "published_size"} if is_given else {"detail", "published_size", "side"}
+    images, omits_details = settings.get("images"), settings.get("detail") in ("low", "medium")
+    if images and settings.get("views") == _views(images, omits_details):
+        followed.add("views")
+    kept = {key: value for key, value in settings.items() if key not in followed}
+    return kept | {"sources": [{**first, "size": None}, *others]}
 
 
 def most_kept(settings: AdaptSettings) -> int:

@@ -9,12 +9,13 @@ from stopgrad._utils.progress import display
 from stopgrad._utils.resize import NO_BORDER
 from stopgrad.adaptation.detail import needs_full_size
 from stopgrad.adaptation.guesses import BORDERS, DETAIL, SYMMETRIES, LabelledPart, contradicted, in_words
+from stopgrad.adaptation.plan import without_detail
 from stopgrad.adaptation.sources import find_sources
-from stopgrad.config.adapt import AdaptSettings, validate_adapt, without_detail
+from stopgrad.config.adapt import AdaptSettings, validate_adapt
 from stopgrad.data.invariances import named_in, symmetries_in
 from stopgrad.data.sources import DataSettings
 from stopgrad.errors import UsageError
-from stopgrad.networks.adapted import Source
+from stopgrad.networks.adapted import Source, is_cheap
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.runs.processes import make_fabric
 from stopgrad.stored.run import Run, RunFolder
@@ -34,8 +35,10 @@ def guesses_of(loaded: LoadedRun) -> frozenset[str]:
     """Return the other symmetries and borders that a run ignores, and `DETAIL` if it ignores details."""
     borders: dict[str, Any] = {"trim": loaded.embedder.resize.trim}
     if isinstance(loaded.settings, AdaptSettings):
-        ignored = SYMMETRIES.intersection(Run(loaded.folder.path).summary["adapted"]["ignored"])
-        ignored |= {DETAIL} if loaded.settings.omits_details else set()
+        about = Run(loaded.folder.path).summary["adapted"]
+        ignored = SYMMETRIES.intersection(about["ignored"])
+        if loaded.settings.omits_details and not is_cheap(about["encoder"]):  # no detail changes its size
+            ignored |= {DETAIL}
         borders["focus"] = loaded.settings.focus or NO_BORDER
     else:
         ignored = symmetries_in(loaded.settings.make_views())
@@ -58,6 +61,17 @@ def wrong_guesses(
     return dropped
 
 
+def settings_to_repeat(loaded: LoadedRun) -> AdaptSettings:
+    """Return the settings for another run, which guesses the detail again unless the user has given it."""
+    settings = loaded.settings
+    assert isinstance(settings, AdaptSettings)
+    if not settings.omits_details:
+        return settings
+    if DETAIL in given_to(loaded):
+        return settings.but(published_size=None)
+    return validate_adapt(without_detail(settings.model_dump()))
+
+
 def adapt_without(
     dropped: Collection[str], loaded: LoadedRun, data: DataSettings, folder: RunFolder,
     seconds: float | None = None,
@@ -65,14 +79,12 @@ def adapt_without(
     """Repeat an adapted run on ``data`` without some guesses, in this process. It learns no label."""
     from stopgrad.adaptation import pipeline  # `classify` uses this file, and must start without Fabric
 
-    settings, device = loaded.settings, loaded.embedder.device.type
-    assert isinstance(settings, AdaptSettings)
+    settings, device = settings_to_repeat(loaded), loaded.embedder.device.type
     kept = guesses_of(loaded).difference(dropped)
     # borders that are not dropped are guessed again, and so remain guesses
     borders = dict.fromkeys(BORDERS - given_to(loaded), NO_BORDER if BORDERS.intersection(dropped) else None)
-    if DETAIL in guesses_of(loaded):
-        settings = validate_adapt(without_detail(settings.model_dump()))
-        settings = settings.but(detail="full" if DETAIL in dropped else None)
+    if DETAIL in dropped:
+        settings = settings.but(detail="full")
     settings = settings.but(
         data=data, matters=tuple(sorted(SYMMETRIES - kept)), choose_by="rule", brief=True, device=device,
         **borders, **({} if seconds is None else {"images": None, "views": None}),

@@ -6,7 +6,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from stopgrad.config.adapt import AdaptSettings, validate_adapt, without_detail
+from stopgrad.adaptation.plan import without_detail
+from stopgrad.config.adapt import AdaptSettings, validate_adapt
 from stopgrad.config.layers import section
 from stopgrad.config.parse import merge, read_yaml
 from stopgrad.data.finding.data_names import folder_of, is_own

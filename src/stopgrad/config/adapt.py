@@ -140,13 +140,6 @@ def validate_adapt(settings: Mapping[str, Any]) -> AdaptSettings:
         raise UsageError(describe(error, AdaptSettings)) from None
 
 
-def without_detail(settings: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a run's settings without ``detail`` and the sizes that have followed from it."""
-    first, *others = settings["sources"]
-    kept = {key: value for key, value in settings.items() if key not in ("detail", "published_size", "side")}
-    return kept | {"sources": [{**first, "size": None}, *others]}
-
-
 def stored_settings(settings: Mapping[str, Any]) -> RunSettings | AdaptSettings:
     """Return the settings of a run of either kind, from its `config.yaml` or its checkpoint."""
     if settings.get("method") != ADAPT:

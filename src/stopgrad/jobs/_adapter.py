@@ -23,6 +23,7 @@ from stopgrad._utils.order import warn_of_order
 from stopgrad._utils.paths import local_output, names_checked
 from stopgrad._utils.progress import display
 from stopgrad._utils.shell import quote
+from stopgrad.adaptation.readapt import settings_to_repeat
 from stopgrad.adaptation.request import Names
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.config.flags import Device
@@ -195,7 +196,7 @@ class Adapter(TransformerMixin, BaseEstimator):
             raise UsageError(f"{path}: the run has not ended; continue it with {resume}")
         adapter = cls(device=device, quiet=quiet)
         adapter._take(folder, path)
-        settings = adapter._loaded().settings.model_dump(mode="json", exclude_defaults=True)
+        settings = settings_to_repeat(adapter._loaded()).model_dump(mode="json", exclude_defaults=True)
         names = settings.keys() & AdaptSettings.model_fields.keys() - {*_OF_THE_IMAGES, "device"}
         return adapter.set_params(**{name: settings[name] for name in names})
 

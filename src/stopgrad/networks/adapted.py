@@ -68,6 +68,11 @@ def parse_name(name: str) -> tuple[int, list[SourceName]]:
     return int(width), [_source_name(match) for match in found if match]
 
 
+def is_cheap(name: str) -> bool:
+    """Whether the name of an adapted encoder is that of a cheap one, as ``adapt --fast`` delivers."""
+    return any(source.roots for source in parse_name(name)[1])
+
+
 def _source_name(match: re.Match[str]) -> SourceName:
     return SourceName(
         match["network"].removeprefix("(").removesuffix(")"),

@@ -60,12 +60,15 @@ def _note_details(result: Classification, known: KnownLabels) -> None:
     sure = [one for one, label in zip(columns["confidence"], columns["label"], strict=True) if label is None]
     if not sure or np.mean(sure) > 1 - CONFUSED or not is_at_hand(settings.sources[0].weights):
         return
+    taught = np.where(labels.labelled_as(RANDOM), -1, labels.index)  # `refit` must come to the same result
+    if len(np.unique(taught[taught >= 0])) < 2:
+        taught = labels.index
 
     def tested() -> str:
-        examples = LabelledPart(result.embedded.part, labels.index, known.groups)
+        examples = LabelledPart(result.embedded.part, taught, known.groups)
         return str(bool(wrong_guesses(loaded, [examples], given=BORDERS | SYMMETRIES)))
 
-    about = f"{DETAIL} {int(labels.known.sum()).bit_length()} {sorted(labels.classes)}"
+    about = f"{DETAIL} {int((taught >= 0).sum()).bit_length()} {sorted(labels.classes)}"
     if loaded.remembered(about, tested) == str(True):
         result.notes.append(
             "the encoder leaves out fine details, but they tell your classes apart; for an encoder that sees "
