@@ -132,6 +132,7 @@ nav:
       - measurements/adapt.md
       - measurements/ablation.md
       - measurements/methods.md
+      - measurements/one_core.md
       - measurements/accuracy.md
       - measurements/defaults.md
       - measurements/pretrained.md

@@ -1,4 +1,4 @@
-"""The steps of the recipe one-core: what each method takes, and how near the core's limit that is.
+"""The steps of the recipe one-core-0.5: what each method takes, and how near the core's limit that is.
 
     python -m benchmarks.training.one_core CIFAR --write
 
@@ -19,7 +19,7 @@ from torch.utils.flop_counter import FlopCounterMode
 
 from benchmarks.harness import in_turns, machine, markdown, options, save, spread
 from stopgrad.config.resolve import resolve
-from stopgrad.lab.ledger.comparison import METHODS, RECIPE, REFERENCES
+from stopgrad.lab.ledger.comparison import FIRST_RECIPE, METHODS, REFERENCES
 from stopgrad.lab.ledger.training import Training
 from stopgrad.training.muon import Muon
 
@@ -37,7 +37,7 @@ CHANGES: dict[str, dict[str, Any]] = {
 
 def start(folder: Path, changes: dict[str, Any]) -> Training:
     data = {"name": "folder", "dir": str(folder), "limit": 4096}
-    common = {"recipe": RECIPE, "data": data, "device": "cpu", "precision": "fp32", "threads": 1}
+    common = {"recipe": FIRST_RECIPE, "data": data, "device": "cpu", "precision": "fp32", "threads": 1}
     return Training.start(resolve(common | changes))
 
 
@@ -85,7 +85,7 @@ def main() -> None:
         lines.append((name, f"{1000 * of_image:.2f}", ratios, f"{operations / 1e6:.0f}", share))
     head = f"{machine('torch')}. A large matrix product does {limit / 1e9:.0f} billion operations a second."
     written = "Written by `python -m benchmarks.training.one_core CIFAR --write`."
-    page = f"# The steps of the recipe one-core\n\n{written}\n\n{head}\n\n{markdown(lines)}"
+    page = f"# The steps of the recipe one-core-0.5\n\n{written}\n\n{head}\n\n{markdown(lines)}"
     print(page)
     if args.write:
         save("one_core", page)

@@ -50,7 +50,11 @@ def main() -> None:
     photographs = {"name": "folder", "dir": str(args.folder), "limit": 4096}
     cases: dict[str, dict[str, Any]] = {
         "SimSiam on digits": {"method": "simsiam", "data": {"name": "digits"}},
-        "BYOL with `one-core` on photographs": {"method": "byol", "recipe": "one-core", "data": photographs},
+        "BYOL with `one-core-0.5` on photographs": {
+            "method": "byol",
+            "recipe": "one-core-0.5",
+            "data": photographs,
+        },
     }
     lines = [("training", "threads", "ms a step", "time against the first", "the same beside a busy program")]
     for case, settings in cases.items():

@@ -15,6 +15,7 @@ turns of some steps, and the ratio is that of their CPU times.
 import copy
 import time
 from collections.abc import Iterator
+from dataclasses import replace
 from itertools import islice
 from pathlib import Path
 from statistics import median
@@ -38,7 +39,7 @@ from stopgrad.evaluation.knn import knn_accuracy
 from stopgrad.evaluation.measures import materialise
 from stopgrad.evaluation.probes import probe_features
 from stopgrad.lab.figures import write_figure
-from stopgrad.lab.ledger.comparison import Comparison, Line
+from stopgrad.lab.ledger.comparison import FIRST_RECIPE, Comparison, Line
 from stopgrad.lab.ledger.scale import named
 from stopgrad.lab.ledger.store import DEFAULT, TrialStore
 from stopgrad.lab.ledger.table_images import TableImages
@@ -220,7 +221,8 @@ def main() -> None:
     args = parser.parse_args()
     torch.set_num_threads(1)
     store = TrialStore(args.store)
-    table = Comparison.on(TableImages.find(named("photographs", args.folder), store).scale)
+    asked = replace(named("photographs", args.folder), changes={"recipe": FIRST_RECIPE})
+    table = Comparison.on(TableImages.find(asked, store).scale)
     measured = {}
     if args.method:
         jobs = {job.name: job for job in table.long_runs(store).values()}

@@ -1,6 +1,6 @@
 # The settings that the stored runs of the table of methods wrote, with the seed 1.
 shared:
-  recipe: one-core
+  recipe: one-core-0.5
   data:
     stack: auto
     decoder: 2

@@ -82,7 +82,8 @@ def table_of(page):
 
 @pytest.mark.parametrize("page", ["README.md", "docs/measurements/methods.md"])
 def test_the_table_of_methods_is_what_the_committed_store_gives(page, committed):
-    table = Comparison.on(replace(SCALES["photographs"], images=committed.images))
+    first = {"recipe": "one-core-0.5"}
+    table = Comparison.on(replace(SCALES["photographs"], images=committed.images, changes=first))
     stored = [dict(zip(shown.HEAD, shown.cells(line), strict=True)) for line in table.lines(committed)]
     printed = table_of(page)
     assert printed == [{column: row[column] for column in printed[0]} for row in stored]

@@ -15,7 +15,7 @@ from stopgrad.config.schema import validate
 from stopgrad.data.augment import ColorJitter, Grayscale, RandomResizedCrop
 from stopgrad.data.views import preset
 from stopgrad.lab.ledger import comparison
-from stopgrad.lab.ledger.comparison import METHODS, RECIPE, REFERENCES, Comparison
+from stopgrad.lab.ledger.comparison import FIRST_RECIPE, METHODS, RECIPE, REFERENCES, RIVALS, Comparison
 from stopgrad.lab.ledger.scale import SCALES
 from stopgrad.lab.ledger.schema import Result
 from stopgrad.lab.ledger.training import Training
@@ -29,8 +29,9 @@ TINY = (
 )  # fmt: skip
 
 
-def table_of(count=60_000, seeds=None):
-    return Comparison.on(replace(SCALES["photographs"], images=f"{count} images, 10 classes, 0"), seeds)
+def table_of(count=60_000, seeds=None, **changes):
+    scale = replace(SCALES["photographs"], images=f"{count} images, 10 classes, 0", changes=changes)
+    return Comparison.on(scale, seeds)
 
 
 def changes_of(job):
@@ -63,15 +64,15 @@ def test_the_methods_differ_only_in_their_own_parts_and_their_rate(store):
     table = table_of()
     finish_search(table, store, lambda method: table.rates[0] if method == "raft" else table.rates[2])
     runs = [resolve(changes_of(job)) for job in table.long_runs(store).values() if job.name != "untrained"]
-    wanted = [(method, 1) for method in (*METHODS, *REFERENCES)]
-    wanted += [(method, seed) for seed in (2, 3) for method in METHODS]
+    wanted = [(method, 1) for method in (*METHODS, *RIVALS, *REFERENCES)]
+    wanted += [(method, seed) for seed in (2, 3) for method in (*METHODS, *RIVALS)]
     assert [(run.method, run.seed) for run in runs] == wanted
     shared = {"data", "views", "view_size", "encoder", "epochs", "batch_size", "schedule", "evaluation"}
     for run in runs:
         assert run.model_dump(include=shared) == runs[0].model_dump(include=shared)
         assert run.optimizer == runs[0].optimizer.but(lr=table.rates[0 if run.method == "raft" else 2])
         assert (run.any_teacher, run.has_start, run.frozen_stages) == (None, False, 0)
-        assert (run.encoder.first_layer, run.encoder.last_layer) == ("random", "trained")
+        assert (run.encoder.first_layer, run.encoder.last_layer) == ("whitened", "solved")
         assert run.evaluation.labelled is None
 
 
@@ -86,7 +87,7 @@ def test_the_untrained_encoder_is_measured_on_as_many_images(store):
 def test_the_defaults_are_those_of_the_stored_trials(store):
     """A trial has only the names of its recipe, method and views, so it would be reused after a change."""
     wrote = yaml.safe_load(Path(__file__).with_name("table_runs.yaml").read_text(encoding="utf-8"))
-    table = table_of()
+    table = table_of(recipe=FIRST_RECIPE)
     assert table.rates == [0.01, 0.03, 0.1]
     finish_search(table, store, lambda method: wrote[method]["optimizer"]["lr"])
     jobs = {job.name: job for job in table.long_runs(store).values()}
@@ -126,7 +127,7 @@ def test_no_long_run_is_chosen_before_all_its_rates_are_tried(store):
     for job in (first, third):
         store.put(job.trial, Result({"validation": 0.5}), 1.0)
     assert [job.name for job in table.long_runs(store).values()] == ["untrained"]
-    assert len(table.long_runs(store, planned=True)) == 18
+    assert len(table.long_runs(store, planned=True)) == 21
     store.put(second.trial, Result({"validation": 0.4}), 1.0)
     assert len(table.long_runs(store)) == 4
     assert line_of(table, store, "byol").rate == table.rates[0]  # the lower of two equal ones
@@ -199,18 +200,21 @@ def test_a_rate_that_diverges_loses(in_the_last_step, monkeypatch):
     assert comparison.try_rate({"recipe": "digits-smoke"}).numbers == {"validation": 0.0}
 
 
-def narrow(channels):
+def narrow(name, channels):
     """An encoder with short vectors. Each probe of the recipe's encoder takes half a second."""
-    return nn.Sequential(
+    network = nn.Sequential(
         nn.Conv2d(channels, 8, 4, stride=2), nn.BatchNorm2d(8), nn.AdaptiveAvgPool2d(2), nn.Flatten()
     )
+    network.add_module("last", nn.Linear(32, 32))
+    return network
 
 
 @pytest.mark.usefixtures("quick_probes")
 def test_the_command_trains_prints_and_repeats_nothing(reproduce, ran, folder, monkeypatch):
-    monkeypatch.setattr("stopgrad.networks.encoders._convnet_m", narrow)
+    monkeypatch.setattr("stopgrad.networks.encoders.convnet", narrow)
     monkeypatch.setattr(comparison, "METHODS", ("isoloss",))
     monkeypatch.setattr(comparison, "REFERENCES", ())
+    monkeypatch.setattr(comparison, "RIVALS", ())
     monkeypatch.setattr(comparison, "FACTORS", (0.5, 1.0))
     probe, scored = Training.probe, []
     monkeypatch.setattr(Training, "probe", lambda own, part: scored.append(part) or probe(own, part))
@@ -244,7 +248,7 @@ def test_the_plan_lists_both_rounds_and_trains_nothing(reproduce, ran, folder, m
     plan = reproduce(
         "table", "--data-dir", folder, "--plan", "--jobs", 3, "--set=batch_size=8", "--json"
     ).json
-    assert (len(plan["to_run"]), plan["total_seconds"], ran) == (21 + 18, 13 * 60, [])
+    assert (len(plan["to_run"]), plan["total_seconds"], ran) == (24 + 21, 15 * 60, [])
 
 
 @pytest.mark.parametrize(

@@ -97,6 +97,17 @@ def test_two_processes_equal_one_on_the_joint_batch(method, tmp_path, quick):
 
 
 @pytest.mark.slow
+def test_two_processes_equal_one_with_the_recipe_one_core(tmp_path, quick):
+    flags = ["--recipe=one-core", "--method=sigreg", "--precision=fp32", "--lr=0.001"]
+    status, out, err = finish(start(TWO, *flags, "--out", tmp_path / "2", "--json"))
+    assert status == 0, err
+    alone = jobs.pretrain(out=tmp_path / "1", config=RunFolder(tmp_path / "2").config, quiet=True)
+    assert json.loads(out)["loss"] == pytest.approx(alone["loss"], rel=1e-3)
+    first, second = ((w := learner(tmp_path / count)["encoder.body.last.weight"]).T @ w for count in "12")
+    assert (first - second).norm() < 0.02 * first.norm()
+
+
+@pytest.mark.slow
 def test_two_processes_solve_the_same_layers_as_one(tmp_path, quick):
     own = ["encoder.first_layer=patches", "encoder.last_layer=solved", "teacher.name=patches"]
     own += ["teacher.solved=true", "data.limit=384"]

@@ -6,7 +6,7 @@ import pytest
 import torch
 from torch import nn
 
-from stopgrad.training.muon import Muon, equalised
+from stopgrad.training.muon import Muon, equalised, equalised_roughly
 from stopgrad.training.side_by_side import TwoThreads
 
 
@@ -19,6 +19,16 @@ def test_all_directions_get_nearly_one_length_and_keep_their_place(shape):
     assert found.diagonal().min() > 0.6
     assert found.diagonal().max() < 1.3
     assert (found - found.diagonal().diag()).abs().max() < 1e-3
+
+
+@pytest.mark.parametrize("shape", [(16, 144), (144, 16), (40, 40)])
+def test_bfloat16_changes_the_direction_by_a_few_percent(shape):
+    torch.manual_seed(0)
+    left, _, right = torch.linalg.svd(torch.randn(shape), full_matrices=False)
+    matrix = left * torch.logspace(0, -1.5, min(shape)) @ right
+    exact, rough = equalised(matrix), equalised_roughly(matrix)
+    assert rough.dtype == torch.float32
+    assert 1e-4 < (rough - exact).norm() / exact.norm() < 0.1
 
 
 def test_matrices_take_steps_of_one_size_and_vectors_those_of_adamw():
@@ -42,7 +52,8 @@ def test_matrices_take_steps_of_one_size_and_vectors_those_of_adamw():
         torch.testing.assert_close(network.get_parameter(name), twin.get_parameter(name))
 
 
-def test_two_threads_take_the_same_step():
+def test_two_threads_take_the_same_step(monkeypatch):
+    monkeypatch.setattr("stopgrad.training.side_by_side.processors", lambda: 2)
     torch.manual_seed(0)
     network = nn.Sequential(nn.Conv2d(4, 32, 3), nn.Conv2d(32, 48, 3), nn.Conv2d(48, 16, 1))
     twin = copy.deepcopy(network)

@@ -169,3 +169,10 @@ def test_a_plan_times_the_patterns_without_searching_for_them(tmp_path, monkeypa
     monkeypatch.setattr(PatchEncoder, "fit", lambda *_: pytest.fail("a plan does not need the patterns"))
     settings = resolve({"data": {"name": str(tmp_path)}, "device": "cpu"})
     assert pretrain.plan(settings).pace.teacher > 0
+
+
+def test_a_short_run_of_one_core_sees_all_images_once_instead_of_a_third_three_times():
+    own, other = (plan(recipe=recipe, epochs=4) for recipe in ("one-core", "one-core-0.5"))
+    seconds = (own.seconds - 2.9 * own.epoch) / TARGET
+    assert own.fitted(seconds) == {"epochs": 1}
+    assert other.fitted(seconds)["epochs"] == 3

@@ -28,6 +28,11 @@ IMAGES = 24
 LABELS, INDICES = torch.arange(IMAGES) % 3, torch.arange(IMAGES)
 
 
+@pytest.fixture(autouse=True)
+def _two_cores(monkeypatch):
+    monkeypatch.setattr("stopgrad.training.side_by_side.processors", lambda: 2)
+
+
 def parts_side_by_side(method):
     """A loss that runs the predictor again, or has views without gradients, goes another way."""
     another_way = isinstance(method, Method) and (method.calls_predictor or method.views > 2)
@@ -196,12 +201,14 @@ def test_the_twin_reads_the_buffers_that_closed_forms_move():
     assert shared
 
 
-def test_a_thread_for_each_view():
+@pytest.mark.parametrize("cores", [1, 2])
+def test_a_thread_for_each_view_if_there_is_a_core_for_it(cores, monkeypatch):
+    monkeypatch.setattr("stopgrad.training.side_by_side.processors", lambda: cores)
     seen = []
     TwoThreads().map(lambda x: seen.append((x, threading.current_thread())), (1, 2))
     where = dict(seen)
     assert where[2] is threading.main_thread()
-    assert where[1] is not where[2]
+    assert (where[1] is where[2]) == (cores == 1)
 
 
 def test_a_thread_has_one_thread_for_an_operation():

@@ -31,6 +31,8 @@ USUAL_METHOD = "directpred"
 """The method for a named data set, such as the bundled digits."""
 PHOTOGRAPHS, CONTINUE = "photographs", "continue"
 """Recipes that depend on the images, for random and for pretrained starting weights; see `photographs`."""
+ONE_CORE = "one-core"
+"""The recipe in which a method learns alone. Its network and its length follow the work; see `one_core`."""
 TEACHER_SIZE = 128
 """Image size in pixels, without `AMPLE` work, for teachers that were trained on larger images. It can be
 larger than the encoder's, because a teacher sees each image only once."""
@@ -52,13 +54,21 @@ WORK = (0.0, 2.0, 8.0, 32.0)
 """The levels of `RunSettings.work`. They are far apart, because a measured speed is noisy."""
 AMPLE = WORK[1]
 """Work from which larger networks and images are used."""
+WIDER = 0.05
+"""Work from which `ONE_CORE` has its wider network: about eight minutes of one core."""
+SHOWN = 600_000
+"""Number of images that `ONE_CORE` sees without a time limit; an image counts once per epoch."""
 USUAL_SECONDS = 900.0
 """The time that is assumed without a limit."""
 
 
-def work_in(seconds: float | None, speed: float) -> float:
-    """Return the level of `WORK` that fits into a time, at ``speed`` floating-point operations per second."""
-    return max(level for level in WORK if level <= speed * (seconds or USUAL_SECONDS) / 1e15)
+def work_in(seconds: float | None, speed: float, recipe: str = "auto") -> float:
+    """Return the level of `WORK` that fits into a time, at ``speed`` floating-point operations per second.
+
+    The recipe `ONE_CORE` has the level `WIDER` too.
+    """
+    levels = (*WORK, WIDER) if recipe == ONE_CORE else WORK
+    return max(level for level in levels if level <= speed * (seconds or USUAL_SECONDS) / 1e15)
 
 
 def stages(images: Arrangement | None, found: Survey | None) -> int | None:
@@ -254,6 +264,18 @@ def photographs(
         },
         "methods": methods,
     }
+
+
+def one_core(work: float, images: int | None, epochs: int | None) -> dict[str, Any]:
+    """Return what the recipe `ONE_CORE` changes for the work, the training images and the user's epochs.
+
+    The wider network needs a few minutes to catch up with the narrow one. Muon takes longer for its matrices,
+    so it gets larger batches.
+    """
+    own: dict[str, Any] = {"encoder": {"name": "convnet-128"}, "batch_size": 128} if work >= WIDER else {}
+    if epochs is None and images:
+        epochs = round(min(200, max(1, SHOWN / images)))
+    return own if epochs is None else {**own, "epochs": epochs, "schedule": {"warmup_epochs": epochs / 32}}
 
 
 def first_stages(

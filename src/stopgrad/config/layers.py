@@ -18,7 +18,8 @@ from stopgrad.methods.catalog import CATALOG, lookup
 from stopgrad.methods.method import Supervised
 from stopgrad.methods.target import Teacher
 from stopgrad.networks import stages
-from stopgrad.networks.encoders import CIFAR_STEMS
+from stopgrad.networks.convnets import WIDTHS
+from stopgrad.networks.encoders import CIFAR_STEMS, SMALL
 from stopgrad.networks.patches import PATCHES
 
 KINDS = ("target", "predictor")
@@ -81,7 +82,8 @@ class Request:
     @property
     def needs_images(self) -> bool:
         """Whether a default depends on the images. None does in the `config.yaml` of a run."""
-        return self.recipe not in RECIPES and not _complete(self.given)
+        counts_them = self.recipe == auto.ONE_CORE and "epochs" not in self.given
+        return (counts_them or self.recipe not in RECIPES) and not _complete(self.given)
 
     @property
     def may_solve(self) -> bool:
@@ -177,8 +179,8 @@ def _of_recipe_for_method(request: Request, recipe: Nested, below: Nested) -> Ne
 
 
 def _of_length(request: Request, recipe: Nested, below: Nested) -> Nested:
-    epochs = request.given.get("epochs", below["epochs"])
-    if not isinstance(epochs, int) or not 0 < epochs < 2**63:
+    epochs = _positive(request.given.get("epochs", below["epochs"]))
+    if epochs is None:
         return {}
     return {"schedule": {"warmup_epochs": auto.warmup_epochs(below["schedule"]["warmup_epochs"], epochs)}}
 
@@ -227,7 +229,8 @@ def _recipe(request: Request) -> Nested:
     facts, given = request.facts, request.given
     if request.recipe in RECIPES:
         target = _kind(given, _of_catalogue(request, {}, {}), "target")
-        return recipe_on(request.recipe, _data(given), section(given, "encoder").get("name"), target)
+        recipe = recipe_on(request.recipe, _data(given), section(given, "encoder").get("name"), target)
+        return merge(recipe, _of_one_core(request)) if request.recipe == auto.ONE_CORE else recipe
     if facts.images is None or not request.needs_images:
         # any recipe serves to check the user's values, if its parts are of the same kinds
         new = request.needs_images and (request.recipe == auto.PHOTOGRAPHS or request.is_cut)
@@ -253,6 +256,21 @@ def _recipe(request: Request) -> Nested:
     if request.may_solve and (seen := facts.arrangement) is not None:
         chosen |= {"arrangement": seen, "ignores": ignores, "channels": channels}
     return auto.photographs(found, _work(given), **chosen)
+
+
+def _of_one_core(request: Request) -> Nested:
+    given, found = request.given, request.facts.images
+    limit = _positive(section(given, "data").get("limit"))
+    count = None if found is None else min(found.images, limit or found.images)
+    own = auto.one_core(_work(given), count, _positive(given.get("epochs")))
+    if _name(given) not in (None, *WIDTHS, *SMALL):  # it has no layer to solve
+        return merge(own, {"encoder": {"last_layer": "trained"}})
+    return own
+
+
+def _positive(given: object) -> int | None:
+    """Return a user's count; None if it is none, which validation reports."""
+    return given if isinstance(given, int) and 0 < given < 2**63 else None
 
 
 def _crop(request: Request) -> float | None:

@@ -47,6 +47,9 @@ class OptimizerSettings(Frozen):
     trust_clip: bool = False
     """lars: use the learning rate as an upper limit of each layer's own rate, instead of multiplying the two
     (LARC). solo-learn calls it clip_lr."""
+    follows_precision: bool = False
+    """muon: compute the direction of a step in bf16 if the training uses bf16. This is faster, and exact to a
+    few percent."""
     predictor: PredictorOptimizerSettings = PredictorOptimizerSettings()
     """A separate learning rate or weight decay for the predictor."""
 

@@ -74,9 +74,34 @@ STL: dict[str, Any] = {
 
 TINY_IMAGENET: dict[str, Any] = {**CIFAR, "views": "simclr-96", "view_size": 64}
 
-# For one CPU core, where the method alone must do the learning. Chosen on validation images of CIFAR-10 with
-# BYOL and IsoLoss, see docs/measurements/methods.md.
+# For one CPU core, where the method alone must do the learning. Chosen on training images of CIFAR-10, see
+# docs/measurements/one_core.md. `stopgrad.config.auto.one_core` adds what depends on the length of a run.
 ONE_CORE: dict[str, Any] = {
+    "data": {"image_size": 32},
+    "views": "reduced",
+    "view_size": 32,
+    "view_count": 4,
+    "encoder": {"name": "convnet-64", "first_layer": "whitened", "last_layer": "solved"},
+    "projector": {"hidden": (256,), "out": 128},
+    "predictor": {"mlp": {"hidden": 256}, "spectral": {"rho": 0.9}},
+    "target": {"ema": {"tau": 0.95}},
+    "optimizer": {
+        "name": "muon",
+        "lr": 0.01,
+        "momentum": 0.9,
+        "weight_decay": 0.05,
+        "follows_precision": True,
+        "predictor": {"lr_scale": 4},
+    },
+    "schedule": {"warmup_epochs": 0.375},
+    "epochs": 12,
+    "batch_size": 64,
+    "evaluation": {"raw": False, "calibrated": True},
+    "methods": {"isoloss": {"target": {"kind": "same"}}},  # it needs no second network
+}
+
+# What release 0.5 called one-core. Its runs and the stored table of methods name it.
+FIRST_ONE_CORE: dict[str, Any] = {
     "data": {"image_size": 32},
     "views": "reduced",
     "view_size": 32,
@@ -329,6 +354,7 @@ RECIPES: dict[str, dict[str, Any]] = {
     "stl10": STL,
     "tiny-imagenet": TINY_IMAGENET,
     "one-core": ONE_CORE,
+    "one-core-0.5": FIRST_ONE_CORE,
     "directpred": DIRECTPRED,
     "directpred-60": DIRECTPRED_60,
     "isoloss": ISOLOSS,
@@ -367,6 +393,8 @@ def recipe_on(name: str, data: str, encoder: object = None, target: str | None =
     """Return one of the `RECIPES` as it is for a data set, the user's encoder and a kind of target."""
     recipe = merge(RECIPES[name], for_data(name, data, encoder))
     recipe.pop("datasets", None)
+    if target == "expectation":  # it has its own number of views
+        recipe.pop("view_count", None)
     without_ema = recipe.pop("without_ema", {})
     return merge(recipe, without_ema) if target == "same" else recipe
 

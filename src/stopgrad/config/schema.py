@@ -115,7 +115,8 @@ class RunSettings(StoredSettings):
     photographs is what auto chooses for your own images, but without the closed forms."""
     work: float | None = Field(None, ge=0)
     """The computing for which the defaults for your own images are chosen, in 10^15 operations. From 2 on,
-    networks and images are larger. null: what this machine does within --time, or in 15 minutes."""
+    networks and images are larger, and from 0.05 on the network of the recipe one-core. null: what this
+    machine does within --time, or in 15 minutes."""
     data: DataSettings = DataSettings()
     """Which images to learn from."""
     views: str | Views

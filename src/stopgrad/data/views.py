@@ -137,6 +137,14 @@ class Views(Frozen):
 
         return self.but(first=tuple(map(whole, self.first)), second=tuple(map(whole, self.second)))
 
+    def at_size(self, size: int) -> Self:
+        """Return these views with the same crops, but resized to ``size`` pixels."""
+
+        def resized(ops: tuple[Op, ...]) -> tuple[Op, ...]:
+            return tuple(op.but(size=size) if isinstance(op, RandomResizedCrop) else op for op in ops)
+
+        return self.but(first=resized(self.first), second=resized(self.second), size=size)
+
     def _ops(self, view: int) -> tuple[Op, ...]:
         return self.second if view else self.first
 

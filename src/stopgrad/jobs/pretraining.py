@@ -78,7 +78,7 @@ def pretrain(
         labels: a table of labels, as for `adapt`. They are used for evaluation only.
         tile: the size of tiles, as for `adapt`.
         model: the encoder: "resnet-s", "resnet-p", "resnet-w", "resnet-m", "resnet18", "resnet50",
-            "convnet-s", "convnet-m", or "timm/NAME". The default, "auto", suits the images and the device.
+            "convnet-s", "convnet-64", or "timm/NAME". The default, "auto", suits the images and the device.
             Or your own module from images (B, C, S, S) to vectors (B, D). A copy of it is trained.
         weights: initial weights of the encoder: "pretrained" for timm's pretrained weights, the folder of a
             run, or a file or folder of weights from elsewhere. Random by default.

@@ -73,6 +73,8 @@ def migrate_settings(settings: Mapping[str, Any], source: object) -> dict[str, A
         migrated = _completed(migrated, ADDED.get(version, {}))
         if migrated.get("recipe") == "folder":
             migrated["recipe"] = "photographs"
+        if version == 6 and migrated.get("recipe") == "one-core":
+            migrated["recipe"] = "one-core-0.5"
         if migrated.get("method") == "adapt":
             migrated = _completed(migrated, ADDED_TO_ADAPT.get(version, {}))
         if isinstance(migrated.get("data"), Mapping) and migrated["data"].get("tile"):

@@ -47,6 +47,8 @@ MOVED = {
 }
 """Stored name of a function -> its name today. Add a line when you move or rename the function of a claim."""
 
+_OF_THE_TABLE = ("comparison.try_rate", "comparison.train_long")
+"""Their trials name the work since the recipe one-core depends on it."""
 _TOOK_EPOCHS = {f"zhang2022.{name}" for name in ("figure5a", "figure5c", "correlation", "bias_to_center")}
 
 
@@ -58,6 +60,8 @@ def upgraded(content: dict[str, Any], version: int) -> dict[str, Any]:
     if spec.get("function") in MOVED:
         spec["function"] = MOVED[spec["function"]]
     for settings in (spec.get("settings"), *spec.get("arguments", {}).values()):
+        if spec.get("function") in _OF_THE_TABLE and settings and "work" not in settings:
+            settings["recipe"] = {"one-core": "one-core-0.5"}.get(settings["recipe"], settings["recipe"])
         data = settings.get("data") if isinstance(settings, dict) else None
         if isinstance(data, dict) and data.get("name") == "folder":
             data.setdefault("rules", 2)  # the splits that folders had before this setting

@@ -19,13 +19,15 @@ from stopgrad.errors import UsageError, first_line, unknown
 from stopgrad.networks import stages
 from stopgrad.networks._given import MODULE, required
 from stopgrad.networks.adapted import ADAPTED, Adapted, Source, SourceName, parse_name
+from stopgrad.networks.convnets import WIDTHS, convnet
 from stopgrad.networks.patches import PATCHES, PatchEncoder
 from stopgrad.networks.timm_names import TIMM_PREFIX, published_config, split_name, with_classes
 
 Stem = Literal["auto", "imagenet", "cifar", "cifar-pooled", "solo-learn", "lightly"]
 CIFAR_STEMS = ("cifar", "cifar-pooled", "solo-learn", "lightly")
 
-CONVNET_S, CONVNET_M = CONVNETS = ("convnet-s", "convnet-m")
+CONVNET_S, CONVNET_M = "convnet-s", "convnet-m"
+CONVNETS = (CONVNET_S, CONVNET_M, *WIDTHS)
 RESNETS = ("resnet18", "resnet50")
 _STEM = {"stem_type": "deep", "stem_width": 16, "num_classes": 256}
 # blocks that start at zero, as is timm's default, learn slowly in a network of two blocks
@@ -55,10 +57,10 @@ class EncoderSettings(Frozen):
     name: str = CONVNET_S
     """resnet-s and resnet-m (small ResNets, which a CPU trains in minutes), resnet-p (resnet-s with one
     wide first layer, for first_layer=patches), resnet-w (resnet-p with more channels, for long runs),
-    convnet-s (for the bundled digits), convnet-m (four layers, for the recipe one-core), resnet18, resnet50,
-    or timm/NAME for any model of timm, also with arguments: timm/resnet18(act_layer='silu').
-    timm/resnet18(stages=2) has only the first two stages, which --stages 2 asks for too. auto chooses one
-    that suits the images and the device."""
+    convnet-s (for the bundled digits), convnet-64 and convnet-128 (four convolutions, for the recipe
+    one-core), convnet-m (its encoder in release 0.5), resnet18, resnet50, or timm/NAME for any model of timm,
+    also with arguments: timm/resnet18(act_layer='silu'). timm/resnet18(stages=2) has only the first two
+    stages, which --stages 2 asks for too. auto chooses one that suits the images and the device."""
     stem: Stem = "auto"
     """The first layers of a ResNet. imagenet: shrink the sides of images to a quarter (He et al. 2016,
     table 1). cifar: keep the size, for small images (Chen et al. 2020, appendix B.9). cifar-pooled: the same,
@@ -75,11 +77,13 @@ class EncoderSettings(Frozen):
     first_layer: Literal["random", "whitened", "patches"] = "random"
     """How the first convolution starts. random: with random filters. whitened: its filters are the main
     patterns of your images, at equal strength. A new network then learns faster. patches: they are clusters
-    of small patches, as in the patch teacher, and are not trained."""
+    of small patches, as in the patch teacher, and are not trained. Nor are the whitened ones of convnet-64
+    and convnet-128."""
     last_layer: Literal["trained", "solved"] = "trained"
-    """The last linear layer of resnet-s, -p, -w or -m. solved: after the training, it is replaced by
-    the closed form of linear BYOL on its inputs, which keeps what an image shares with its views. The first
-    stages of a ResNet get such a layer for this purpose, and linear=True in their name."""
+    """The last linear layer of resnet-s, -p, -w and -m, and of convnet-64 and -128. solved: after the
+    training, it is replaced by the closed form of linear BYOL on its inputs, which keeps what an image shares
+    with its views. The first stages of a ResNet get such a layer for this purpose, and linear=True in their
+    name."""
     batch_norm: Literal["batch", "fixed"] = "batch"
     """Which mean and standard deviation batch normalisation uses in training. batch: those of each batch.
     fixed: those stored with the weights you start from. Trained weights then forget less."""
@@ -162,9 +166,14 @@ def build_encoder(
         UsageError: unknown name; a stem for a network that is not a ResNet; a network that cannot take
             images of this size.
     """
-    if settings.last_layer == "solved" and not (settings.name in SMALL or stages.has_linear(settings.name)):
+    solvable = [*SMALL, *WIDTHS]
+    if (
+        settings.last_layer == "solved"
+        and settings.name not in solvable
+        and not stages.has_linear(settings.name)
+    ):
         raise UsageError(
-            f"encoder.last_layer: 'solved' is for {', '.join(SMALL)} and --stages, not {settings.name}; "
+            f"encoder.last_layer: 'solved' is for {', '.join(solvable)} and --stages, not {settings.name}; "
             "use 'trained'"
         )
     if settings.name in RESNETS:
@@ -181,6 +190,8 @@ def build_encoder(
         body = _convnet_s(channels, image_size)
     elif settings.name == CONVNET_M:
         body = _convnet_m(channels)
+    elif settings.name in WIDTHS:
+        body = convnet(settings.name, channels)
     elif settings.name in SMALL or settings.name.startswith(TIMM_PREFIX):
         body = timm_model(settings.name, channels, image_size)
     elif settings.name.startswith(MODULE):

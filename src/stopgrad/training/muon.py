@@ -30,13 +30,19 @@ class Muon(torch.optim.AdamW):
         params, lr: as for any PyTorch optimiser.
         momentum: share of the mean gradient that a step keeps.
         each: the built-in ``map``, or a version that runs its two calls at once, such as `TwoThreads.map`.
+        bfloat16: whether to compute the direction of a step in bfloat16, see `equalised_roughly`.
     """
 
     def __init__(
-        self, params: Any, lr: float, momentum: float = 0.95, each: Callable[..., Iterable[Any]] = map
+        self,
+        params: Any,
+        lr: float,
+        momentum: float = 0.95,
+        each: Callable[..., Iterable[Any]] = map,
+        bfloat16: bool = False,
     ) -> None:
         super().__init__(params, lr=lr)
-        self._each = each
+        self._each, self._equalised = each, equalised_roughly if bfloat16 else equalised
         for group in self.param_groups:
             group["momentum"] = momentum
 
@@ -74,7 +80,7 @@ class Muon(torch.optim.AdamW):
             direction = gradient.lerp(mean, momentum).flatten(1)
             size = 0.2 * max(direction.shape) ** 0.5
             weight.mul_(1 - group["lr"] * group["weight_decay"])
-            weight.add_(equalised(direction).view_as(weight), alpha=-group["lr"] * size)
+            weight.add_(self._equalised(direction).view_as(weight), alpha=-group["lr"] * size)
 
 
 def _is_matrix(weight: Tensor) -> bool:
@@ -118,3 +124,18 @@ def equalised(matrix: Tensor) -> Tensor:
     assert product is not None
     found = product @ wide
     return found if found.shape == matrix.shape else found.T
+
+
+def equalised_roughly(matrix: Tensor) -> Tensor:
+    """Return `equalised` to a few percent, computed in bfloat16.
+
+    The rounds update X itself: in X X^T, the small singular values would be lost to rounding.
+    """
+    a, b, c = FACTORS
+    is_wide = matrix.shape[0] <= matrix.shape[1]
+    wide = (matrix / matrix.norm().clamp(min=1e-12)).bfloat16()
+    wide = wide if is_wide else wide.T
+    for _ in range(ROUNDS):
+        square = wide @ wide.T
+        wide = torch.addmm(wide, torch.addmm(square, square, square, beta=b, alpha=c), wide, beta=a)
+    return (wide if is_wide else wide.T).to(matrix.dtype)

@@ -17,12 +17,16 @@ from stopgrad.training.muon import Muon
 
 
 def build_optimizer(
-    settings: OptimizerSettings, learner: Learner, each: Callable[..., Iterable[Any]] = map
+    settings: OptimizerSettings,
+    learner: Learner,
+    each: Callable[..., Iterable[Any]] = map,
+    precision: str = "fp32",
 ) -> torch.optim.Optimizer:
     """Create the optimiser for a learner's trainable weights.
 
     It has at most four parameter groups: predictor and other weights, each with and without decay. The
-    ``peak`` of a group is its highest learning rate. ``each`` is passed to `Muon`.
+    ``peak`` of a group is its highest learning rate. ``each`` is passed to `Muon`, and
+    ``precision`` is that of the training.
     """
     # an inverse predictor is a predictor too
     heads = [learner.predictor, *(m for name, m in learner.named_children() if name == "inverse")]
@@ -40,7 +44,9 @@ def build_optimizer(
     if settings.name == "adamw":
         return torch.optim.AdamW(groups, lr=settings.lr, fused=fused)
     if settings.name == "muon":
-        return Muon(groups, settings.lr, settings.momentum, each)
+        return Muon(
+            groups, settings.lr, settings.momentum, each, settings.follows_precision and precision == "bf16"
+        )
     from timm.optim import Lars
 
     return Lars(

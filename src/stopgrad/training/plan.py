@@ -10,6 +10,7 @@ from datetime import datetime, timedelta
 from typing import Any
 
 from stopgrad._utils.progress import clock
+from stopgrad.config.auto import ONE_CORE
 from stopgrad.config.schema import RunSettings, apply_changes
 from stopgrad.data.augment.geometry import MIDDLE, RandomMiddleCrop
 from stopgrad.data.describe import describe, with_crop_notes
@@ -279,7 +280,8 @@ class Plan:
         """
         left = TARGET * seconds - self.spent - self.first_look
         exact = (left - self.asking - self.evaluation) / self.epoch
-        fewest = 1 if self.settings.has_start else 3  # a shorter run uses fewer images instead
+        # a shorter run uses fewer images instead, which saves time if a teacher has to see each of them
+        fewest = 1 if self.settings.has_start or self.settings.recipe == ONE_CORE else 3
         if exact >= fewest:
             if exact >= SEVERAL or (epochs := round(exact)) <= exact:
                 return {"epochs": int(exact)}

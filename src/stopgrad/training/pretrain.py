@@ -103,7 +103,7 @@ def run(
     settings = settings.but(data=as_it_began(folder, settings.data))
     with freed_memory_kept(), peers(fabric), display(show_progress) as shown:
         if new:
-            settings, again = _for_work(settings, again, work_of(fabric, seconds))
+            settings, again = _for_work(settings, again, work_of(fabric, seconds, settings.recipe))
         if checkpoint is None and (show_progress or seconds is not None):  # the same on all processes
             planned = prepare(settings, fabric, seconds, again, module)
             settings = planned.settings
@@ -131,7 +131,7 @@ def plan(
     settings = complete(settings)
     fabric = launch(settings)
     with freed_memory_kept(), peers(fabric), display():
-        settings, again = _for_work(settings, again, work_of(fabric, seconds))
+        settings, again = _for_work(settings, again, work_of(fabric, seconds, settings.recipe))
         return prepare(settings, fabric, seconds, again, module)
 
 

@@ -18,6 +18,7 @@ from stopgrad.errors import UsageError
 from stopgrad.evaluation.measures import Embedder, materialise
 from stopgrad.methods.method import Learner, Method
 from stopgrad.networks import stages
+from stopgrad.networks.convnets import WIDTHS
 from stopgrad.networks.encoders import Encoder, takes_size
 from stopgrad.networks.patches import pattern_first_layer
 from stopgrad.networks.whitening import first_convolution, whiten_first_layer
@@ -124,7 +125,9 @@ class Session:
         """Solve the encoder's last layer if the settings ask for it. All processes must call it together."""
         if self.settings.encoder.last_layer == "solved":
             with phase("Solving the last layer", kept=False):
-                solve_encoder(learner, self.embedder, self.dataset.train, self.views)
+                # the layer is for whole images, so the size of the feature maps must not tell them from views
+                views = self.views.at_size(self.settings.view_size)
+                solve_encoder(learner, self.embedder, self.dataset.train, views)
         return learner
 
     def calibrate(self, learner: Learner) -> Learner:
@@ -148,8 +151,12 @@ class Session:
 
 def _freeze(encoder: Encoder, settings: RunSettings) -> None:
     """Stop the training of the layers that are fixed, or solved afterwards."""
-    if settings.encoder.first_layer == "patches" and (first := first_convolution(encoder)):
+    own, is_convnet = settings.encoder, settings.encoder.name in WIDTHS
+    is_fitted = own.first_layer == "patches" or (is_convnet and own.first_layer == "whitened")
+    if is_fitted and (first := first_convolution(encoder)):
         first.requires_grad_(False)
+    if is_convnet and own.last_layer == "solved":
+        encoder.body.get_submodule("last").requires_grad_(False)
     if settings.frozen_stages:
         stages.freeze(encoder.body, settings.frozen_stages)
     is_set_afterwards = settings.encoder.last_layer == "solved" or settings.self_training is not None

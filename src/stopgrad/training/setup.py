@@ -120,7 +120,7 @@ def _state(session: Session, each: Callable[..., Any] = map) -> TrainState:
     join_dropout(session.learner, fabric)
     fabric.to_device(session.learner)
     learner, optimizer = fabric.setup(
-        session.learner, build_optimizer(settings.optimizer, session.learner, each)
+        session.learner, build_optimizer(settings.optimizer, session.learner, each, settings.precision)
     )
     probe = probe_optimizer = None
     if session.facts.classes is not None:

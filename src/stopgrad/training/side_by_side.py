@@ -17,6 +17,7 @@ from torch import Tensor, nn
 from torch.nn.modules.batchnorm import _BatchNorm
 
 from stopgrad.config.schema import RunSettings
+from stopgrad.data.workers.parallel import processors
 from stopgrad.methods.method import Branch, Learner, Method, Nodes
 from stopgrad.methods.target import Expectation
 from stopgrad.networks.encoders import CONVNETS, is_small
@@ -45,10 +46,13 @@ class TwoThreads:
     def __init__(self) -> None:
         # the number of threads for an operation is set separately in each calling thread
         self._pool = ThreadPoolExecutor(1, "first-view", torch.set_num_threads, (1,))
+        self._in_turn = processors() == 1  # two threads on one core push each other's data out of its cache
 
     def map(self, function: Callable[..., Any], *arguments: Iterable[Any]) -> list[Any]:
         """Like the built-in ``map``, for two items at once; the second runs in the caller's thread."""
         items, results = list(zip(*arguments, strict=True)), []
+        if self._in_turn:
+            return [function(*item) for item in items]
         for first, second in zip(items[::2], items[1::2], strict=False):
             running = self._pool.submit(function, *first)
             try:

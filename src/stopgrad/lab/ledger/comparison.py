@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
+from stopgrad.config.auto import ONE_CORE, WIDER
 from stopgrad.config.parse import merge
 from stopgrad.config.recipes import RECIPES
 from stopgrad.config.resolve import resolve
@@ -20,9 +21,11 @@ from stopgrad.lab.ledger.scale import Scale
 from stopgrad.lab.ledger.schema import Result, Trial
 from stopgrad.lab.ledger.store import Record, TrialStore
 
-RECIPE = "one-core"
-"""Stored trials name it without its values. So other values need a recipe with another name."""
+RECIPE, FIRST_RECIPE = ONE_CORE, "one-core-0.5"
+"""Stored trials name a recipe without its values. So other values need a migration of the trials."""
 METHODS = ("byol", "simsiam", "directpred", "isoloss", "raft")
+RIVALS = ("sigreg",)
+"""Later methods, which get as many seeds. The table of `FIRST_RECIPE` has none."""
 REFERENCES = ("simclr", "supervised")
 UNTRAINED = "untrained"
 SCALES = ("photographs", "cifar10")
@@ -117,7 +120,9 @@ class Comparison:
         """
         if "method" in scale.changes:
             raise UsageError("--set method: the table has its own methods")
-        own = {"recipe": RECIPE, "epochs": _epochs(scale.images), "threads": 1, "precision": "fp32"}
+        is_first = scale.changes.get("recipe") == FIRST_RECIPE
+        recipe, more = (FIRST_RECIPE, {"precision": "fp32"}) if is_first else (RECIPE, {"work": WIDER})
+        own = {"recipe": recipe, "epochs": _epochs(recipe, scale.images), "threads": 1, **more}
         base = replace(scale, bases={RECIPE: own}, short=True, protocols={}).base(RECIPE)
         resolve({**base, "method": METHODS[0]})
         return cls(base, scale.images, seeds or SEEDS)
@@ -128,6 +133,11 @@ class Comparison:
         return resolve({**self.base, "method": METHODS[0]})
 
     @property
+    def methods(self) -> tuple[str, ...]:
+        """The methods of the lines, with the references."""
+        return (*METHODS, *(() if self.base["recipe"] == FIRST_RECIPE else RIVALS), *REFERENCES)
+
+    @property
     def rates(self) -> list[float]:
         """The learning rates that each method tries."""
         usual = self.settings.optimizer.lr
@@ -135,7 +145,7 @@ class Comparison:
 
     def search(self) -> dict[str, Job]:
         """Return the short runs, by `Trial.identity`."""
-        jobs = [self._short(method, rate) for method in (*METHODS, *REFERENCES) for rate in self.rates]
+        jobs = [self._short(method, rate) for method in self.methods for rate in self.rates]
         return {job.trial.identity: job for job in jobs}
 
     def long_runs(self, store: TrialStore, planned: bool = False) -> dict[str, Job]:
@@ -144,7 +154,7 @@ class Comparison:
         With ``planned``, those of the other methods are included, with the recipe's learning rate.
         """
         jobs = [(1, self._untrained())]
-        for method in (*METHODS, *REFERENCES):
+        for method in self.methods:
             rate = self._chosen(self._tried(method, store))
             if rate is None and planned:
                 rate = self.rates[FACTORS.index(1.0)]
@@ -157,7 +167,7 @@ class Comparison:
         return list(self._lines(store))
 
     def _lines(self, store: TrialStore) -> Iterator[Line]:
-        for method in (*METHODS, *REFERENCES):
+        for method in self.methods:
             tried, seeds = self._tried(method, store), self._seeds_of(method)
             rate, records = self._chosen(tried), {}
             for seed in seeds:
@@ -168,7 +178,7 @@ class Comparison:
         yield Line(UNTRAINED, {}, None, {1: untrained} if untrained else {}, int(untrained is None))
 
     def _seeds_of(self, method: str) -> range:
-        return range(1, 1 + (self.seeds if method in METHODS else 1))
+        return range(1, 1 + (1 if method in REFERENCES else self.seeds))
 
     def _tried(self, method: str, store: TrialStore) -> dict[float, float]:
         records = {rate: store.get(self._short(method, rate).trial) for rate in self.rates}
@@ -210,7 +220,7 @@ class Comparison:
         return Job(trial, name, minutes, kept=True, timed_as={**changes, "seed": 0})
 
 
-def _epochs(images: str | None) -> int:
+def _epochs(recipe: str, images: str | None) -> int:
     """Return the epochs in which a run on these images (`Trial.images`) sees as many as one on CIFAR-10."""
     count = CIFAR_IMAGES if images is None else int(images.split()[0])
-    return max(1, min(MOST_EPOCHS, round(RECIPES[RECIPE]["epochs"] * CIFAR_IMAGES / count)))
+    return max(1, min(MOST_EPOCHS, round(RECIPES[recipe]["epochs"] * CIFAR_IMAGES / count)))

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import asdict
 from typing import Any
 
-from stopgrad.lab.ledger.comparison import METHODS, REFERENCES, UNTRAINED, Line
+from stopgrad.lab.ledger.comparison import METHODS, REFERENCES, RIVALS, UNTRAINED, Line
 from stopgrad.lab.ledger.statistics import summarise
 from stopgrad.lab.page import traces
 from stopgrad.report import cautions as of_a_run
@@ -16,11 +16,12 @@ NAMES = {
     "directpred": "DirectPred",
     "isoloss": "IsoLoss",
     "raft": "RAFT",
+    "sigreg": "SIGReg",
     "simclr": "SimCLR",
     "supervised": "supervised",
     UNTRAINED: "untrained",
 }
-COLOURS = traces.colours(METHODS) | dict(zip(REFERENCES, (style.INK, style.GREY), strict=True))
+COLOURS = traces.colours((*METHODS, *RIVALS)) | dict(zip(REFERENCES, (style.INK, style.GREY), strict=True))
 HEAD = ("method", "seeds", "rate", "kNN, %", "linear, %", "rank", "minutes")
 MEASURES = {
     "knn": "knn",

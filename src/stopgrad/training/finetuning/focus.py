@@ -14,6 +14,7 @@ from torch import Tensor, nn
 
 from stopgrad.evaluation.modes import last_linear
 from stopgrad.methods.self_training import SelfTrainingLearner
+from stopgrad.networks.convnets import WIDTHS
 from stopgrad.networks.encoders import SMALL, Encoder
 
 REST = 0.5
@@ -24,7 +25,7 @@ MEASURED = 512
 
 def last_layer(encoder: Encoder) -> nn.Linear | None:
     """Return the linear layer in which an encoder ends, if it has one."""
-    return last_linear(encoder) if encoder.settings.name in SMALL else encoder.added_layer
+    return last_linear(encoder) if encoder.settings.name in (*SMALL, *WIDTHS) else encoder.added_layer
 
 
 @torch.no_grad()
