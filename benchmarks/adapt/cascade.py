@@ -1,8 +1,9 @@
-"""The cascade of `classify` against `--exact`, and the CPU time of both encoders against frozen DINOv2.
+"""The cascade of `classify` against `--exact`: its accuracy, and its time.
 
-Each RUN was adapted to a part of a folder of files named CLASS--NAME, as `whole_folder` leaves it. It is
-copied, and its saved vectors are used. Labels are those of random images, at least one of each class. The
-head's images and the labelled ones have both vectors, and all others are scored.
+Each RUN was adapted without labels to a folder with a subfolder for each class, as by `adapt.default`. It is
+copied, and its saved vectors are used. The cheap head is fitted again to 300 of its images. These and the
+labelled ones have both vectors, and all others are scored. Labels are those of random images, at least one of
+each class. The speed-up is that on a large folder, from the CPU times and the share that is passed on.
 
 For a rare class, all its images but 1 % of the folder are hidden from the cheap head, the classifiers and the
 gate, and two have a label. The hidden ones are scored too. The full encoder has seen some of them.
@@ -19,8 +20,6 @@ import numpy as np
 import torch
 
 from benchmarks import harness
-from benchmarks.adapt.page import class_of
-from benchmarks.adapt.whole_folder import dino, embedded
 from stopgrad.adaptation.cheap_head import head_for
 from stopgrad.classifiers.cascade import Cascade, Pairs, fit_cascade
 from stopgrad.classifiers.classifier import fit_classes
@@ -33,12 +32,13 @@ from stopgrad.embedding.on_demand import FullVectors
 from stopgrad.embedding.vector_store import VectorStore
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inputs import Inputs
+from stopgrad.runs.memory import freed_memory_kept
 
-ROUNDS = 3
+ROUNDS, OF_HEAD = 3, 300
 RARE = 0.01
 COLUMNS = (
     "images", "exact", "cascade minus exact", "worst draw", "due to cheap vectors", "% passed on",
-    "confidence minus accuracy", "the same, exact", "unfamiliar passed on",
+    "confidence minus accuracy", "the same, exact", "unfamiliar passed on", "ms, full / cheap", "speed-up",
 )  # fmt: skip
 
 
@@ -58,9 +58,13 @@ class Images(NamedTuple):
         layers = EarlyLayers(sources_of(encoder)[head.source], encoder.image_size, head.size)
         rows, features = layers.of(part, encoder.settings.resize)
         full, ids = FullVectors(source.loaded, part), np.array(part.ids)[rows]
-        truth = np.unique([class_of(name) for name in ids], return_inverse=True)[1]
+        truth = np.unique([Path(name).parent.name for name in ids], return_inverse=True)[1]
         return cls(
-            features, layers.source.widths(), full.of(full.complete(rows)), truth, np.isin(ids, head.ids)
+            features,
+            layers.source.widths(),
+            full.of(full.complete(rows)),
+            truth,
+            np.isin(ids, head.ids[:OF_HEAD]),
         )
 
     def cheap(self, present: np.ndarray) -> tuple[torch.Tensor, torch.Tensor]:
@@ -72,10 +76,9 @@ class Images(NamedTuple):
         return outputs[:, :-1], outputs[:, -1]
 
 
-def speeds(source: ImageSource, head: CheapHead, scratch: Path) -> str:
-    """Time reading, decoding and the network; for our encoders, also saving the vectors."""
-    part, frozen = source.images.part.take(torch.arange(256)), dino()
-    files = [Path(part.files(row)[0]) for row in range(8)]
+def paces(source: ImageSource, head: CheapHead, scratch: Path) -> tuple[float, float]:
+    """Return the CPU seconds to read, embed and save an image: with the full encoder, and the cheap one."""
+    part = source.images.part.take(torch.arange(96))
 
     def passes(loaded, count, fast):
         stores = [VectorStore([Path(mkdtemp(dir=scratch))]) for _ in range(ROUNDS)]
@@ -83,15 +86,14 @@ def speeds(source: ImageSource, head: CheapHead, scratch: Path) -> str:
         return count, lambda: caches.pop().compute(np.arange(count))
 
     sides = {
-        "frozen DINOv2": (8, lambda: embedded(frozen, files)),
-        "full encoder": passes(source.loaded, 6, fast=False),
-        "cheap encoder": passes(with_cheap_encoder(source.loaded, head), len(part), fast=True),
-        "decoding alone": (len(part), lambda: [part.decode(row).shape for row in range(len(part))]),
+        "full": passes(source.loaded, 32, fast=False),
+        "cheap": passes(with_cheap_encoder(source.loaded, head), len(part), fast=True),
     }
-    seconds = harness.in_turns({name: work for name, (_, work) in sides.items()}, ROUNDS, time.process_time)
-    each = {name: median(seconds[name]) / count for name, (count, _) in sides.items()}
-    lines = [[name, f"{1000 * own:.1f}", f"{each['frozen DINOv2'] / own:.1f}"] for name, own in each.items()]
-    return harness.markdown([["", "CPU ms an image", "relative speed"], *lines])
+    with freed_memory_kept():
+        works = {name: work for name, (_, work) in sides.items()}
+        seconds = harness.in_turns(works, ROUNDS, time.process_time)
+    full, cheap = (median(seconds[name]) / count for name, (count, _) in sides.items())
+    return full, cheap
 
 
 def drawn(truth: np.ndarray, count: int, seed: int, rare: int | None = None) -> tuple[np.ndarray, np.ndarray]:
@@ -149,22 +151,24 @@ def trial(
     }
 
 
-def line(trials: list[dict[str, float]]) -> list[str]:
+def line(trials: list[dict[str, float]], full: float, cheap: float) -> list[str]:
     of = {key: np.array([one[key] for one in trials]) for key in trials[0]}
     gains = [f"{value:+.1f}" for value in (of["gain"].mean(), of["gain"].min(), of["cheap gain"].mean())]
     over = [f"{of[key].mean():+.1f}" for key in ("over", "exact over")]
     caught = f"{of['caught'].sum()} of {of['unfamiliar'].sum()}"
-    return [f"{of['exact'].mean():.1f}", *gains, f"{of['passed'].mean():.0f}", *over, caught]
+    passed = of["passed"].mean()
+    times = f"{1000 * full:.0f} / {1000 * cheap:.1f}", f"{full / (cheap + passed / 100 * full):.1f}"
+    return [f"{of['exact'].mean():.1f}", *gains, f"{passed:.0f}", *over, caught, *times]
 
 
-def compared(name: str, images: Images, count: int, draws: int) -> list[list[str]]:
+def compared(name: str, images: Images, count: int, draws: int, *times: float) -> list[list[str]]:
     """Return a line for the folder as it is, and one for which its largest classes are rare in turn."""
     cheap = images.cheap(np.ones(len(images.truth), bool))
     usual, thinned = [trial(images, *drawn(images.truth, count, seed), *cheap) for seed in range(draws)], []
     for seed, rare in enumerate(np.argsort(-np.bincount(images.truth), kind="stable")[:draws]):
         present, labelled = drawn(images.truth, count, seed, rare)
         thinned.append(trial(images, present, labelled, *images.cheap(present)))
-    return [[name, *line(usual)], [f"{name}, a rare class", *line(thinned)]]
+    return [[name, *line(usual, *times)], [f"{name}, a rare class", *line(thinned, *times)]]
 
 
 def main() -> None:
@@ -172,8 +176,7 @@ def main() -> None:
     parser.add_argument("runs", type=Path, nargs="+", metavar="RUN")
     parser.add_argument("--labels", type=int, default=100)
     parser.add_argument("--draws", type=int, default=8)
-    parser.add_argument("--speed", action="store_true", help="time the encoders instead")
-    given, lines, tables = parser.parse_args(), [], []
+    given, lines = parser.parse_args(), []
     for run in given.runs:
         name = run.resolve().parent.name if run.name == "run" else run.name
         with TemporaryDirectory() as scratch:
@@ -182,16 +185,13 @@ def main() -> None:
             )
             if (head := CheapHead.read(source.loaded.folder)) is None:
                 parser.error(f"{run} has no cheap head")
-            if given.speed:
-                tables.append(f"## {name}\n\n{speeds(source, head, Path(scratch))}")
-            else:
-                lines += compared(name, Images.of(source, head), given.labels, given.draws)
-    if lines:
-        about = f"Balanced accuracy in %, from {given.labels} labels; means of up to {given.draws} draws.\n"
-        tables = [about, harness.markdown([COLUMNS, *lines])]
+            times = paces(source, head, Path(scratch))
+            lines += compared(name, Images.of(source, head), given.labels, given.draws, *times)
+    about = f"Balanced accuracy in %, from {given.labels} labels; means of up to {given.draws} draws.\n"
+    tables = [about, harness.markdown([COLUMNS, *lines])]
     print(page := "\n".join(["# The cascade\n", harness.machine("torch") + "\n", *tables]))
     if given.write:
-        harness.save("cascade_speed" if given.speed else "cascade", page)
+        harness.save("cascade", page)
 
 
 if __name__ == "__main__":

@@ -92,6 +92,12 @@ def test_the_plan_follows_the_detail(chosen, first, published):
     assert ("detail=full" in said) == (not published)
 
 
+@pytest.mark.parametrize(("limit", "expected"), [(50, "full"), (300, "low")])
+def test_a_time_that_allows_few_images_keeps_the_full_size(limit, expected):
+    plan = detail.with_guess(planned(limit), "low", True)
+    assert (plan.settings.detail, plan.images >= detail.FEWEST_IMAGES) == (expected, expected == "low")
+
+
 @pytest.mark.parametrize(("gain", "expected"), [(0.0, False), (0.3, False), (3.0, True)])
 def test_the_full_size_must_add_clearly_to_what_labels_know(gain, expected):
     torch.manual_seed(0)
@@ -227,7 +233,7 @@ def test_the_time_of_the_guess_does_not_refuse_a_plan_that_has_fitted(adapt, mon
 
     monkeypatch.setattr(detail, "how_well_known", slowly)
     plan = adapt(None, plan=True, time="10m")
-    assert (plan["detail"], plan["published_size"]) == ("low", 0)
+    assert (plan["detail"], plan["published_size"]) == ("full", 256)
 
 
 @pytest.mark.parametrize(

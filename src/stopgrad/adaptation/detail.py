@@ -8,6 +8,8 @@ Shapes: N images, D features.
 """
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
 
 import torch
 from torch import Tensor
@@ -18,11 +20,13 @@ from stopgrad.adaptation.cheap_head import equal_layers
 from stopgrad.adaptation.features import view_of
 from stopgrad.adaptation.framing import Framing
 from stopgrad.adaptation.guesses import FEWEST, LabelledPart, LabelledSquares
+from stopgrad.adaptation.plan import HALF, Plan
 from stopgrad.adaptation.share import Evidence, confusion, familiarity
 from stopgrad.adaptation.sources import FoundSource
 from stopgrad.config.adapt import AdaptSettings, Detail
 from stopgrad.data.sources import Part
 from stopgrad.data.views import scaled
+from stopgrad.errors import UsageError
 from stopgrad.evaluation.intervals import interval_of_mean
 from stopgrad.evaluation.passes import SMALLEST_BATCH, Passes, drawn, read, whole
 from stopgrad.networks.adapted import OUTPUT, Joined, Source, set_precision
@@ -42,6 +46,16 @@ GAIN = 0.15
 def detail_for(known: float, side: float) -> Detail:
     """Return the rule's choice, for `Evidence.known` and the side of the images."""
     return "full" if known else "medium" if side > LARGE else "low"
+
+
+def with_guess(planned: Plan, guess: Detail | None, slow: bool) -> Plan:
+    """Return the plan for a guessed detail. If the time allows only few images, the full size stays."""
+    if guess != "full":
+        with suppress(UsageError):  # the smallest run has fitted the time before the guess
+            quicker = replace(planned, given=planned.given.but(detail=guess), share=HALF, hurried=False)
+            if (quicker := quicker.fitted(slow)).images >= FEWEST_IMAGES:
+                return quicker
+    return replace(planned, given=planned.given.but(detail="full"))
 
 
 def how_well_known(

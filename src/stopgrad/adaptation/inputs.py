@@ -3,7 +3,6 @@
 import hashlib
 import time
 from collections.abc import Collection, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 
@@ -116,17 +115,19 @@ class AdaptInputs:
                 return planned
             traits = self.traits(Framing.of(planned.settings))
             given = given.but(detail=given.detail or self._guessed_detail(planned, traits))
-        planned = replace(planned, given=given, traits=traits, spent=time.monotonic() - started)
-        if given.omits_details:
-            with suppress(UsageError):  # the smallest run has fitted the time before the guess
-                return replace(planned, share=HALF, hurried=False).fitted(slow)
-        return planned
+        planned = replace(planned, traits=traits, spent=time.monotonic() - started)
+        return (
+            planned
+            if given.detail == planned.given.detail
+            else detail.with_guess(planned, given.detail, slow)
+        )
 
     def _guessed_detail(self, planned: Plan, traits: Traits) -> Detail | None:
-        """Return None where there is nothing to guess. The rule's thresholds are the default network's."""
+        """Return None where there is nothing to guess. The rule's thresholds are the default networks'."""
         given, settings, first = planned.given, planned.settings, self.found[0]
         is_set = (given.published_size, given.published_share, first.settings.size) != (None,) * 3
-        if is_set or not rule_options(given).saves_passes or first.settings.weights != next(iter(DEFAULTS)):
+        are_default = [one.settings.weights for one in self.found[: len(DEFAULTS)]] == list(DEFAULTS)
+        if is_set or not are_default or not rule_options(given).saves_passes:
             return None
         are_few = min(planned.train, given.images or planned.train) < detail.FEWEST_IMAGES
         if are_few or any(settings.focus or ()):  # only the pass at the full size sees the outskirts
