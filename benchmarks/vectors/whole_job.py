@@ -3,11 +3,13 @@
 Each FOLDER has a subfolder for each class. The steps follow each other on one new run, so a later one finds
 the vectors of the earlier ones. A third of the images have a label, but at most 100. A step that computes
 vectors can be timed only once, and goes to the command; in a small folder, Python repeats it on a second run.
+Such times are kept in --work, and a second call measures only the others again.
 Python's times leave out the imports. The page's are those of its requests, without a browser.
 
 `finetune` and `pretrain` are left out, since they take the --time that they are given.
 """
 
+import json
 import random
 import subprocess
 import sys
@@ -15,6 +17,7 @@ import time
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any, NamedTuple
 
 import stopgrad as sg
@@ -32,8 +35,8 @@ class Step(NamedTuple):
     first: bool = False
 
 
-def steps(folder: Path, query: Path, table: Path, work: Path) -> dict[str, Step]:
-    run, classes, data = work / "run", work / "classes.csv", {"name": str(folder), "layout": "flat"}
+def steps(folder: Path, query: Path, table: Path, run: Path, work: Path) -> dict[str, Step]:
+    classes, data = work / "classes.csv", {"name": str(folder), "layout": "flat"}
     classify = Step(
         ["classify", run, "--labels", table, "--out", classes],
         partial(sg.classify, run, classes, labels=table, quiet=True),
@@ -126,27 +129,29 @@ def labelled(table: Path) -> str:
 
 
 def measured(folder: Path, work: Path) -> dict[str, dict[str, float]]:
-    files, (own, second) = sorted(folder.glob("*/*")), (work / "command", work / "python")
-    own.mkdir(parents=True)
+    files, run, kept = sorted(folder.glob("*/*")), work / "command/run", work / "first.json"
+    run.parent.mkdir(parents=True, exist_ok=True)
     some = random.Random(0).sample(files, min(LABELS, len(files) // 3))
     rows = "".join(f"{file.relative_to(folder).as_posix()},{file.parent.name}\n" for file in some)
     (table := work / "labels.csv").write_text(f"id,label\n{rows}", encoding="utf-8")
-    found: dict[str, dict[str, float]] = {"command": {}, "Python": {}}
-    is_small, again = len(files) <= SMALL, steps(folder, files[0], table, second)
-    for name, step in steps(folder, files[0], table, own).items():
-        found["command"][name] = seconds(partial(command, step.words))
-        if not step.first:
-            found["Python"][name] = seconds(step.call)
-        elif is_small:
-            found["Python"][name] = seconds(again[name].call)
-        print(folder.name, name, [round(way.get(name, 0), 1) for way in found.values()], flush=True)
-    return found | {"page": in_the_page(own / "run", table)}
+    found = json.loads(kept.read_bytes()) if kept.exists() else {"command": {}, "Python": {}}
+    with TemporaryDirectory(dir=work) as out:
+        again = steps(folder, files[0], table, work / "python/run", Path(out))
+        for name, step in steps(folder, files[0], table, run, Path(out)).items():
+            if step.first and name in found["command"]:
+                continue
+            found["command"][name] = seconds(partial(command, step.words))
+            if not step.first or len(files) <= SMALL:
+                found["Python"][name] = seconds(again[name].call if step.first else step.call)
+            kept.write_text(json.dumps(found), encoding="utf-8")
+            print(folder.name, name, [round(way.get(name, 0), 1) for way in found.values()], flush=True)
+    return found | {"page": in_the_page(run, table)}
 
 
 def main() -> None:
     parser = harness.options(__doc__)
     parser.add_argument("folders", nargs="+", type=Path, metavar="FOLDER")
-    parser.add_argument("--work", type=Path, required=True, help="a new folder for the runs")
+    parser.add_argument("--work", type=Path, required=True, help="folder for the runs")
     given = parser.parse_args()
     sg.adapt, sg.classify, sg.search  # noqa: B018 - loads torch
     results = {one.name: measured(one.resolve(), given.work.resolve() / one.name) for one in given.folders}

@@ -3,6 +3,7 @@
 import shutil
 import subprocess
 import sys
+from dataclasses import replace
 
 import numpy as np
 import pytest
@@ -12,7 +13,11 @@ from PIL import Image
 import stopgrad as sg
 from stopgrad.cli.paths import DATA_SETS
 from stopgrad.data.sources import DATASETS
+from stopgrad.embedding.cheap import CheapHead
+from stopgrad.embedding.on_demand import CheapVectors
 from stopgrad.errors import UsageError
+from stopgrad.jobs.images import ImageSource
+from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.model_files import encoder_digest
 from stopgrad.runs.loading import load_run
 from stopgrad.stored.checkpoint import load_checkpoint, save_checkpoint, weights_file
@@ -61,6 +66,34 @@ def test_a_repeated_classify_builds_no_network(run, tmp_path):
     assert status == 0, said
     assert not modules & (OF_NETWORKS | OF_TRAINING | OF_OTHER_WORK)
     assert (tmp_path / "again.csv").read_bytes() == (tmp_path / "first.csv").read_bytes()
+
+
+@pytest.mark.ci
+def test_saved_vectors_are_written_and_offered_without_a_network(run, tmp_path):
+    sg.embed(run, tmp_path / "first.npz", quiet=True)
+    sg.suggest(run, 3, tmp_path / "labels.csv", quiet=True)
+    suggest = "label", run, "--suggest", 3, "--out", tmp_path / "labels.csv"
+    for words in (("embed", run, "--out", tmp_path / "again.npz"), suggest):
+        status, said, modules = ran(*words)
+        assert status == 0, said
+        assert not modules & OF_NETWORKS
+
+
+@pytest.mark.ci
+def test_saved_cheap_vectors_need_no_network_and_follow_their_head(run):
+    def fingerprints(head, lazily):
+        loaded = load_run(run, lazily=lazily)
+        part = ImageSource.find(Inputs.open(run, lazily=True)).images.part
+        return [
+            CheapVectors(one, part, head).how
+            for one in (loaded, replace(loaded, network_of=None))[: 1 + lazily]
+        ]
+
+    head = CheapHead.read(RunFolder(run))
+    first, second = (
+        {*fingerprints(one, True), *fingerprints(one, False)} for one in (head, head.then(2 * torch.eye(6)))
+    )
+    assert (len(first), len(second), len(first | second)) == (1, 1, 2)
 
 
 @pytest.mark.ci

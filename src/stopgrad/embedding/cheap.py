@@ -7,8 +7,10 @@ Shapes: N images, C channels, S side, F features, A principal axes, D width of t
 """
 
 import copy
+import hashlib
 from contextlib import closing
 from dataclasses import replace
+from functools import cache
 from typing import NamedTuple
 
 import numpy as np
@@ -82,6 +84,13 @@ class CheapHead(NamedTuple):
     def save(self, folder: RunFolder) -> None:
         """Write the head into a run."""
         save_tensors(folder.cheap_head, CHEAP_HEAD, self._asdict())
+
+    def digest(self) -> str:
+        """Return a text that changes with the cheap encoder."""
+        digest = hashlib.sha256(repr((self.source, self.size, self.layers)).encode())
+        for values in (self.centre, self.scale, self.weight, self.bias, self.axes, self.limit):
+            digest.update(values.numpy().tobytes())
+        return digest.hexdigest()
 
     def then(self, matrix: Tensor) -> "CheapHead":
         """Return the head for a full encoder whose vectors are multiplied by a matrix (D, D)."""
@@ -172,14 +181,20 @@ def cheap_encoder(full: Encoder, head: CheapHead) -> Encoder:
 
 
 def with_cheap_encoder(loaded: LoadedRun, head: CheapHead) -> LoadedRun:
-    """Return a run that embeds with its `CheapNetwork`."""
-    full = loaded.encoder
-    layers = EarlyLayers(sources_of(full)[head.source], full.image_size, head.size, head.layers)
-    network = CheapNetwork(layers, head).to(loaded.embedder.device).eval()
-    settings = full.settings.but(resize=_quick(full.settings.resize))
-    encoder = Encoder(network, settings, full.channels, layers.side, full.width + 1)
-    embedder = replace(loaded.embedder.for_encoder(encoder), batch_size=BATCH)
-    return replace(loaded, network_of=lambda: encoder, embedder=embedder, stamp=None)
+    """Return a run that embeds with its `CheapNetwork`. If the run was loaded lazily, so is this one."""
+
+    @cache
+    def encoder() -> Encoder:
+        full = loaded.encoder
+        layers = EarlyLayers(sources_of(full)[head.source], full.image_size, head.size, head.layers)
+        network = CheapNetwork(layers, head).to(loaded.embedder.device).eval()
+        settings = full.settings.but(resize=_quick(full.settings.resize))
+        return Encoder(network, settings, full.channels, layers.side, full.width + 1)
+
+    cheap = replace(loaded, network_of=encoder, stamp=loaded.stamp and f"{loaded.stamp} {head.digest()}")
+    side = int(cheap.remembered("side", lambda: str(encoder().image_size)))
+    resize = _quick(loaded.embedder.resize)
+    return replace(cheap, embedder=replace(loaded.embedder, size=side, resize=resize, batch_size=BATCH))
 
 
 def _quick(resize: Resize) -> Resize:

@@ -87,7 +87,9 @@ def embed(
     path, options = _output(out, thumbnails), Options(layer, precision, fast)
     with listed_once():
         fabric = connect(device, "fp32" if precision == "auto" else precision) if shared else None
-        inputs = Inputs.open(run, data, device=device, model=model, precision=precision, fabric=fabric)
+        inputs = Inputs.open(
+            run, data, device=device, model=model, precision=precision, fabric=fabric, lazily=not shared
+        )
         with display(not quiet):
             find = partial(ImageSet.to_embed, inputs.settings, "name" in inputs.data, part)
             return embedding.run(inputs.loaded, find, path, fabric, str(run), options, thumbnails)

@@ -18,6 +18,7 @@ from stopgrad.networks.hub import is_at_hand
 
 CONFUSED = 0.2
 """Share of images that are taken for another class before a guess is tested."""
+NONE = "none"
 CUT_OFF = "cut off"
 """A value of the column ``flag``."""
 
@@ -68,7 +69,7 @@ def _note_details(result: Classification, known: KnownLabels) -> None:
         examples = LabelledPart(result.embedded.part, taught, known.groups)
         return str(bool(wrong_guesses(loaded, [examples], given=BORDERS | SYMMETRIES)))
 
-    about = f"{DETAIL} {int((taught >= 0).sum()).bit_length()} {sorted(labels.classes)}"
+    about = f"{DETAIL} {int((taught >= 0).sum()).bit_length()} {sorted(labels.classes)!a}"
     if loaded.remembered(about, tested) == str(True):
         result.notes.append(
             "the encoder leaves out fine details, but they tell your classes apart; for an encoder that sees "
@@ -89,8 +90,15 @@ def _note_symmetries(result: Classification, known: KnownLabels) -> None:
         return
     examples = LabelledPart(result.embedded.part, np.where(in_pair, known.labels.index, -1), known.groups)
     loaded, run = source.loaded, quote(str(source.run))
-    if dropped := wrong_guesses(loaded, [examples], given={*BORDERS, DETAIL}):
-        changes = " and ".join({"flip": "flips", "rotation": "turns"}[name] for name in sorted(dropped))
+
+    def tested() -> str:
+        dropped = wrong_guesses(loaded, [examples], given={*BORDERS, DETAIL})
+        return " and ".join({"flip": "flips", "rotation": "turns"}[name] for name in sorted(dropped)) or NONE
+
+    rows = np.flatnonzero(in_pair)
+    groups = None if known.groups is None else known.groups[rows].tolist()
+    about = [result.embedded.part.ids[row] for row in rows], known.labels.index[rows].tolist(), groups
+    if (changes := loaded.remembered(f"symmetries {about!a}", tested)) != NONE:
         command = "refit" if isinstance(loaded.settings, AdaptSettings) else "finetune"
         result.notes.append(
             f"the encoder ignores {changes}, but they tell '{pair[0]}' from '{pair[1]}'; for an encoder "

@@ -97,7 +97,7 @@ def suggest(
         raise UsageError("--by and --without are for --directed N; add it")
     audit = None if accuracy is None else Audit(accuracy)
     with display(not quiet):
-        inputs = Inputs.open(run, data, labels, device, model=model)
+        inputs = Inputs.open(run, data, labels, device, model=model, lazily=True)
         if (new := new_run_for(run, inputs.data, device, time=time, weights=weights)) is not None:
             earlier.refuse(classifier)
             new.adapt()
