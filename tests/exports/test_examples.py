@@ -203,3 +203,12 @@ def test_a_training_writes_the_example_for_its_files_and_is_exported_without_the
     assert stopgrad("export", run, "--data", data).status == 2
     assert stopgrad("export", run, "--data", moved, "--json").json["notes"] == []
     assert "pydicom" in (run / "exported/config.json").read_text()
+
+
+def test_of_huge_images_one_of_each_kind_is_tried(tmp_path, monkeypatch):
+    for i in range(12):
+        Image.new("RGB", (20, 20), (i, 0, 0)).save(tmp_path / f"{i}.{('png', 'jpg')[i % 2]}")
+    part = load_dataset(DataSettings(name=str(tmp_path)), in_memory=False).train
+    assert len(sample_files(part)) >= 4
+    monkeypatch.setattr("stopgrad.exports.examples.MOST_VALUES", 2 * 3 * 20 * 20)
+    assert sorted(file.suffix for file in sample_files(part)) == [".jpg", ".png"]

@@ -100,7 +100,7 @@ def label(
         return
     if suggest is None or out is None:
         raise UsageError("label: give both --suggest N and --out FILE; the page saves to --labels FILE")
-    with at_work(quiet):
+    with at_work(quiet, only="labelling.suggest"):
         from stopgrad.jobs.labelling.suggest import suggest as job
 
         shared |= {"directed": directed, "by": by, "without": without or ()}

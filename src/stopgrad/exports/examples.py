@@ -149,8 +149,8 @@ def sample_files(part: Part, folder: str | Place = ".") -> list[Place]:
             height, width, form = inspect_image(path)
         except (UnreadableImage, FileGone, FileForbidden):
             continue
-        if height * width * form.bands * form.frames <= MOST_VALUES:
-            files.append(file)
+        if (values := height * width * form.bands * form.frames) <= MOST_VALUES:
+            files += [file] * (FEWEST * values <= MOST_VALUES)  # of huge images, one of each kind is enough
             kinds.setdefault((file.suffix.lower(), form._replace(frames=min(form.frames, 2))), file)
     return list(dict.fromkeys([*kinds.values(), *files[:FEWEST]]))[:MOST]
 

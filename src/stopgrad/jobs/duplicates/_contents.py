@@ -11,6 +11,7 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 from torch import Tensor
+from torch.nn.functional import interpolate
 
 from stopgrad.classifiers._changes import SIDES
 from stopgrad.classifiers.labels import Ints
@@ -25,6 +26,9 @@ from stopgrad.data.sources import Part
 from stopgrad.data.workers.parallel import in_parallel
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.copies import SIDE, small_greys
+
+ENOUGH = 512
+"""Side in pixels to which a much larger image is reduced first."""
 
 
 def summaries(part: Part, workers: int | None) -> tuple[Tensor, Ints, Ints]:
@@ -59,11 +63,16 @@ def picture(part: Part, row: int) -> Tensor:
 
 def _summary(part: Part, row: int) -> tuple[NDArray[np.float16], int, int]:
     try:
-        pixels = np.ascontiguousarray(part.decode(row))  # else both steps below would reorder it
+        pixels = part.decode(row)
     except UnreadableImage:
         return np.zeros(1, np.float16), row, 0
-    grey = small_greys([torch.from_numpy(pixels)])[0].half().numpy()
-    return grey, _number(values_digest([pixels])), pixels.size
+    # files that are equal in these values are compared in all of them
+    step = 1 if part.reading is None else max(1, min(pixels.shape[1:]) // ENOUGH)
+    some = np.ascontiguousarray(pixels[:, ::step, ::step])
+    image = torch.from_numpy(some if step == 1 else pixels)
+    if step > 1:  # as integers, which is many times as fast
+        image = interpolate(image[None], ENOUGH, mode="bilinear", antialias=True)[0]
+    return small_greys([image])[0].half().numpy(), _number(values_digest([some])), pixels.size
 
 
 def _of_all_values(part: Part, row: int) -> int:
