@@ -127,7 +127,7 @@ class AdaptInputs:
         given, settings, first = planned.given, planned.settings, self.found[0]
         is_set = (given.published_size, given.published_share, first.settings.size) != (None,) * 3
         are_default = [one.settings.weights for one in self.found[: len(DEFAULTS)]] == list(DEFAULTS)
-        if is_set or not are_default or not rule_options(given).saves_passes:
+        if is_set or first.is_patches or not are_default or not rule_options(given).saves_passes:
             return None
         are_few = min(planned.train, given.images or planned.train) < detail.FEWEST_IMAGES
         if are_few or any(settings.focus or ()):  # only the pass at the full size sees the outskirts
