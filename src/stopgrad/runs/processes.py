@@ -145,7 +145,7 @@ def cluster() -> "environments.ClusterEnvironment":
 
 def has_peers(device: str) -> bool:
     """Whether torchrun or srun has started several processes that can `connect`. A warning says why not."""
-    if not started_by_torchrun() and "SLURM_NTASKS" not in os.environ:  # spares the import of Fabric
+    if os.environ.keys().isdisjoint(("WORLD_SIZE", "SLURM_NTASKS")):  # spares the import of Fabric
         return False
     try:
         if cluster().world_size() == 1:
