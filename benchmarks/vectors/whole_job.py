@@ -10,6 +10,7 @@ Python's times leave out the imports. The page's are those of its requests, with
 """
 
 import json
+import os
 import random
 import subprocess
 import sys
@@ -153,6 +154,7 @@ def main() -> None:
     parser.add_argument("folders", nargs="+", type=Path, metavar="FOLDER")
     parser.add_argument("--work", type=Path, required=True, help="folder for the runs")
     given = parser.parse_args()
+    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # or each command would compile the package again
     sg.adapt, sg.classify, sg.search  # noqa: B018 - loads torch
     results = {one.name: measured(one.resolve(), given.work.resolve() / one.name) for one in given.folders}
     names = dict.fromkeys(name for ways in results.values() for way in ways.values() for name in way)
