@@ -95,7 +95,7 @@ def _note_symmetries(result: Classification, known: KnownLabels) -> None:
         dropped = wrong_guesses(loaded, [examples], given={*BORDERS, DETAIL})
         return " and ".join({"flip": "flips", "rotation": "turns"}[name] for name in sorted(dropped)) or NONE
 
-    rows = np.flatnonzero(in_pair)
+    rows = np.flatnonzero(in_pair).tolist()
     groups = None if known.groups is None else known.groups[rows].tolist()
     about = [result.embedded.part.ids[row] for row in rows], known.labels.index[rows].tolist(), groups
     if (changes := loaded.remembered(f"symmetries {about!a}", tested)) != NONE:
