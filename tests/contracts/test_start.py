@@ -70,6 +70,7 @@ def test_a_repeated_classify_builds_no_network(run, tmp_path):
 
 @pytest.mark.ci
 def test_saved_vectors_are_written_and_offered_without_a_network(run, tmp_path):
+    run = shutil.copytree(run.parent, tmp_path / "copy") / run.name  # it gets a table of labels
     sg.embed(run, tmp_path / "first.npz", quiet=True)
     sg.suggest(run, 3, tmp_path / "labels.csv", quiet=True)
     suggest = "label", run, "--suggest", 3, "--out", tmp_path / "labels.csv"

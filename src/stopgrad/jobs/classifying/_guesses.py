@@ -71,10 +71,7 @@ def _note_details(result: Classification, known: KnownLabels) -> None:
 
     about = f"{DETAIL} {int((taught >= 0).sum()).bit_length()} {sorted(labels.classes)!a}"
     if loaded.remembered(about, tested) == str(True):
-        result.notes.append(
-            "the encoder leaves out fine details, but they tell your classes apart; for an encoder that sees "
-            f"them, run: stopgrad refit {quote(str(source.run))} --out NEW_RUN"
-        )
+        _advise(result, "leaves out fine details, but they tell your classes apart")
 
 
 def _note_symmetries(result: Classification, known: KnownLabels) -> None:
@@ -89,7 +86,7 @@ def _note_symmetries(result: Classification, known: KnownLabels) -> None:
     if wrong < max(FEWEST, CONFUSED * scored.sum()):
         return
     examples = LabelledPart(result.embedded.part, np.where(in_pair, known.labels.index, -1), known.groups)
-    loaded, run = source.loaded, quote(str(source.run))
+    loaded = source.loaded
 
     def tested() -> str:
         dropped = wrong_guesses(loaded, [examples], given={*BORDERS, DETAIL})
@@ -99,8 +96,13 @@ def _note_symmetries(result: Classification, known: KnownLabels) -> None:
     groups = None if known.groups is None else known.groups[rows].tolist()
     about = [result.embedded.part.ids[row] for row in rows], known.labels.index[rows].tolist(), groups
     if (changes := loaded.remembered(f"symmetries {about!a}", tested)) != NONE:
-        command = "refit" if isinstance(loaded.settings, AdaptSettings) else "finetune"
-        result.notes.append(
-            f"the encoder ignores {changes}, but they tell '{pair[0]}' from '{pair[1]}'; for an encoder "
-            f"that sees them, run: stopgrad {command} {run} --out NEW_RUN"
-        )
+        _advise(result, f"ignores {changes}, but they tell '{pair[0]}' from '{pair[1]}'")
+
+
+def _advise(result: Classification, what: str) -> None:
+    source = result.embedded.source
+    command = "refit" if isinstance(source.loaded.settings, AdaptSettings) else "finetune"
+    run = quote(str(source.run))
+    result.notes.append(
+        f"the encoder {what}; for an encoder that sees them, run: stopgrad {command} {run} --out NEW_RUN"
+    )
