@@ -155,7 +155,6 @@ def main() -> None:
     parser.add_argument("--work", type=Path, required=True, help="folder for the runs")
     given = parser.parse_args()
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # or each command would compile the package again
-    sg.adapt, sg.classify, sg.search  # noqa: B018 - loads torch
     results = {one.name: measured(one.resolve(), given.work.resolve() / one.name) for one in given.folders}
     names = dict.fromkeys(name for ways in results.values() for way in ways.values() for name in way)
 
