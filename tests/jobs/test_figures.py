@@ -88,3 +88,16 @@ def test_a_saved_classifier_keeps_its_kernel(run, monkeypatch):
     write_rows(Path("l.csv"), [("id", "label"), *((f"{i:03}.png", KINDS[i % 3]) for i in range(30))])
     result = sg.classify(run, labels="l.csv")
     assert SavedModel.read(Path(result["classifier"])).model.locality == 0.2
+
+
+def test_a_class_may_be_renamed_while_the_figures_are_computed(prepared_run, monkeypatch):
+    write_rows(Path("l.csv"), [("id", "label"), *((f"{i:03}.png", KINDS[i % 3]) for i in range(6))])
+    work = Labelling.open(Inputs.open(prepared_run, None, "l.csv", "cpu"))
+    before, scored = [one["name"] for one in assess(work)["classes"]], work.scored
+
+    def slowly(known, pool):
+        work.record.rename("red", "pink")
+        return scored(known, pool)
+
+    monkeypatch.setattr(work, "scored", slowly)
+    assert [one["name"] for one in assess(work)["classes"]] == before

@@ -16,6 +16,8 @@ def assess(work: Labelling) -> dict[str, Any]:
     There is no accuracy before the run is finished.
     """
     known, pool = work.record.read(), work.pool
+    # a class may be renamed at any time, also between these two readings
+    order = [*work.record.class_order(), *known.labels.classes]
     labels, lots, notes = known.labels, drawable(known, pool.unreadable), list(known.notes)
     if isinstance(work.encoder, NewRun) and labels.labelled_as(RANDOM).any():
         notes.append("the accuracy is measured once the encoder is adapted")
@@ -27,6 +29,5 @@ def assess(work: Labelling) -> dict[str, Any]:
         notes.append(MOST_JOINED)
     if (lots < RESERVED).sum() < trust.FEWEST and not labels.known.all() and not figures["accuracy"]:
         notes.append("this folder is too small to draw the random images for an accuracy")
-    order = work.record.class_order()
     classes = sorted(work.checker.with_shares(figures["classes"]), key=lambda one: order.index(one["name"]))
     return {**figures, "classes": classes, "labelled": int(labels.known.sum()), "notes": notes}
