@@ -42,6 +42,7 @@ def steps(folder: Path, query: Path, table: Path, run: Path, work: Path) -> dict
         ["classify", run, "--labels", table, "--out", classes],
         partial(sg.classify, run, classes, labels=table, quiet=True),
     )
+    refitted = run.with_name("refitted")
     search = Step(["search", run, query], partial(sg.search, run, query, quiet=True))
     embed = Step(["embed", run, "--out", work / "v.npz"], partial(sg.embed, run, work / "v.npz", quiet=True))
     return {
@@ -64,12 +65,13 @@ def steps(folder: Path, query: Path, table: Path, run: Path, work: Path) -> dict
         "search": search,
         "duplicates": Step(["duplicates", run], partial(sg.duplicates, run, quiet=True)),
         "refit": Step(
-            ["refit", run, "--labels", table, "--out", work / "refitted"],
-            partial(sg.refit, run, table, work / "refitted-too", quiet=True),
+            ["refit", run, "--labels", table, "--out", refitted],
+            partial(sg.refit, run, table, refitted, quiet=True),
+            first=True,
         ),
         "probe": Step(["probe", run, "--labels", table], partial(sg.probe, run, labels=table)),
         "diagnose": Step(["diagnose", run], partial(sg.diagnose, run)),
-        "compare": Step(["compare", run, work / "refitted"], partial(sg.compare, run, work / "refitted")),
+        "compare": Step(["compare", run, refitted], partial(sg.compare, run, refitted)),
         "export --format onnx": Step(
             ["export", run, "--format", "onnx", "--out", work / "onnx"],
             partial(sg.export, run, "onnx", work / "onnx-too"),

@@ -98,6 +98,14 @@ def test_a_border_is_dropped_for_content_in_any_folder_or_for_a_class_that_shows
     assert contradicted(["focus"], [examples(marked, np.arange(20) % 2)], Resize(), trim) == {"focus"}
 
 
+@pytest.mark.parametrize(("classes", "rise", "loses"), [(2, 0.3, True), (20, 0.3, False), (20, 0.5, True)])
+def test_one_of_many_classes_must_lose_more(classes, rise, loses):
+    numbers = torch.cat([torch.zeros(4), 1 + torch.arange(96) // 2 % (classes - 1)]).long()
+    tested = guesses.LabelledSquares(torch.empty(100), numbers, torch.zeros(100), torch.arange(100))
+    after = torch.cat([torch.full((4,), rise), torch.tensor([0.25, -0.25]).repeat(48)])
+    assert tested.any_loses(torch.zeros(100), after) == loses
+
+
 def test_errors_are_those_of_leaving_each_group_out():
     features, rows = torch.randn(30, 5, generator=torch.Generator().manual_seed(0)), torch.arange(30)
     centred, targets = (features - features.mean(0)).numpy(), np.eye(3)[rows % 3] - 1 / 3

@@ -115,6 +115,12 @@ def test_if_the_networks_own_vectors_win_they_are_exported(stripes, sources, tmp
     assert "so they were kept" in (run / "report.html").read_text()
 
 
+def test_adapted_encoders_are_compared_on_fewer_images(run, stripes, monkeypatch):
+    monkeypatch.setattr(sys.modules[sg.compare.__module__], "ADAPTED_IMAGES", 8)
+    other = shutil.copytree(stripes, run.with_name("other-stripes"))
+    assert sg.compare(run, data=other, quiet=True)["images"]["count"] == 8
+
+
 def test_diagnose_compare_report_and_explorer_take_it(run, stopgrad, tmp_path):
     assert (
         sg.diagnose(run, plot=tmp_path / "plot.html")["verdict"] == Run(run).summary["verdict"] == "healthy"

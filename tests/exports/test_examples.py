@@ -124,6 +124,15 @@ def test_the_example_gives_the_pixels_of_the_decoder_for_all_files(kind, tmp_pat
             assert differences.abs().mean() < 0.002, library  # a mean of slices may be rounded the other way
 
 
+def test_no_reader_is_tried_after_one_that_reads_all_files(tmp_path, monkeypatch):
+    files, tried = [tmp_path / f"{i}.png" for i in range(2)], []
+    for file in files:
+        Image.new("RGB", (8, 8), "red").save(file)
+    monkeypatch.setattr("stopgrad.exports.examples._agrees", lambda reader, *_: not tried.append(reader))
+    example = example_for("onnx", Transform(8, (0.0,) * 3, (1.0,) * 3), files)
+    assert tried == [example.reader] * 2
+
+
 def test_the_example_joins_one_file_a_channel(tmp_path):
     for i in range(32):
         exposed(tmp_path / f"field{i // 2}_{('DAPI', 'GFP')[i % 2]}", i)

@@ -8,6 +8,7 @@ Shapes: N images, C channels, S side, D features.
 
 import copy
 from collections.abc import Collection, Sequence
+from statistics import NormalDist
 from typing import NamedTuple
 
 import numpy as np
@@ -101,7 +102,7 @@ class LabelledSquares(NamedTuple):
             rows & (self.classes == one) for rows in of_folders for one in self.classes[rows].unique()
         ]
         rise = after - before
-        return any(_is_clear(rise[rows], float(rise.std())) for rows in (*of_folders, *of_classes))
+        return any(_any_is_clear(rise, parts) for parts in (of_folders, of_classes))
 
     def _apart(self) -> list[Tensor]:
         """Return the rows that are left out together: a group, unless a class has no other group."""
@@ -113,12 +114,19 @@ class LabelledSquares(NamedTuple):
         return together
 
 
-def _is_clear(rise: Tensor, usual_deviation: float) -> bool:
-    """Return whether errors (N,) have risen. A few may agree by chance, so the usual deviation counts too."""
-    if len(rise) < FEWEST:
-        return False
-    mean, low, _ = interval_of_mean(rise)
-    return low > 0 and mean > max(LOSS, 2 * usual_deviation / len(rise) ** 0.5)
+def _any_is_clear(rise: Tensor, parts: Sequence[Tensor]) -> bool:
+    """Return whether errors (N,) have risen in one of some parts, which are masks (N,).
+
+    A few images may agree by chance, and so may one of many parts. So the rise must also exceed the usual
+    deviation, by Bonferroni's bound for so many tests.
+    """
+    tested = [rise[rows] for rows in parts if rows.sum() >= FEWEST]
+    for own in tested:
+        chance = max(2.0, NormalDist().inv_cdf(1 - 0.05 / len(tested))) * float(rise.std()) / len(own) ** 0.5
+        mean, low, _ = interval_of_mean(own)
+        if low > 0 and mean > max(LOSS, chance):
+            return True
+    return False
 
 
 def in_words(dropped: Collection[str]) -> str:

@@ -68,6 +68,7 @@ class VectorCache:
         self.how = fingerprint(loaded, part, *options)
         self._fabric = fabric or ONE_PROCESS
         self._keys: Ints = on_first(self._fabric, partial(keys_of, part, self.how))
+        self._known: tuple[object, NDArray[np.bool_]] | None = None
         store.fall_back(self.how)
         on_first(self._fabric, self.refresh)
 
@@ -78,7 +79,10 @@ class VectorCache:
     @property
     def known(self) -> NDArray[np.bool_]:
         """Which images (N,) have a vector. Those of moved files are found by `recognise` or `compute`."""
-        return self.store.find(self._keys) >= 0
+        records, last = self.store.records, self._known
+        if last is None or last[0] is not records:  # the labelling page asks many times a second
+            last = self._known = records, self.store.find(self._keys) >= 0
+        return last[1].copy()
 
     def recognise(self, likely: Collection[str] | None = ()) -> None:
         """Read files without a vector, to find one by their content.

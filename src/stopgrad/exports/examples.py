@@ -103,7 +103,7 @@ def example_for(library: str, transform: Transform, files: Sequence[Place]) -> E
     """Return the example for one of `LOADERS`, with the first reader that reads all ``files`` as we do."""
     reading = transform.reading
     raw = None if library == "timm" else RawInput.of(reading)
-    suitable, squares = readers(reading, raw is not None), {}
+    candidates, squares = readers(reading, raw is not None), {}
     for place in files:
         try:
             if isinstance(place, Url):  # the example reads from a disk
@@ -113,10 +113,12 @@ def example_for(library: str, transform: Transform, files: Sequence[Place]) -> E
             pixels = torch.from_numpy(read_image(str(file), reading))
         except (UnreadableImage, FileForbidden):  # `embed` skips it too
             continue
-        suitable = [reader for reader in suitable if _agrees(reader, file, raw, pixels)]
         squares[file.absolute()] = transform(pixels)
-    reader = suitable[0] if suitable else own_reader(reading, raw is not None)
-    return Example(f"import numpy as np\n{LOADERS[library]}", reader, squares, not suitable)
+    found = next(
+        (one for one in candidates if all(_agrees(one, file, raw, reading) for file in squares)), None
+    )
+    reader = found or own_reader(reading, raw is not None)
+    return Example(f"import numpy as np\n{LOADERS[library]}", reader, squares, found is None)
 
 
 def with_classifier(example: str, has_classes: bool) -> str:
@@ -155,8 +157,8 @@ def sample_files(part: Part, folder: str | Place = ".") -> list[Place]:
     return list(dict.fromkeys([*kinds.values(), *files[:FEWEST]]))[:MOST]
 
 
-def _agrees(reader: Reader, file: Path, raw: RawInput | None, pixels: Tensor) -> bool:
-    """Whether a reader gives these pixels for a file, but for rounding."""
+def _agrees(reader: Reader, file: Path, raw: RawInput | None, reading: Reading) -> bool:
+    """Whether a reader gives our pixels for a file, but for rounding."""
     names: dict[str, Any] = {"np": np, "path": str(file)}
     try:
         with warnings.catch_warnings(action="ignore"):
@@ -167,4 +169,5 @@ def _agrees(reader: Reader, file: Path, raw: RawInput | None, pixels: Tensor) ->
         raise
     except Exception:  # a library may raise any error for a file of another kind
         return False
+    pixels = torch.from_numpy(read_image(str(file), reading))
     return read.shape == pixels.shape and bool((read.short() - pixels).abs().max() <= 1)

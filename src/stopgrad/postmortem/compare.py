@@ -18,7 +18,7 @@ from stopgrad._utils.paths import must_exist
 from stopgrad._utils.progress import display, phase
 from stopgrad._utils.resize import Fit
 from stopgrad._utils.results import Result
-from stopgrad.config.adapt import stored_settings
+from stopgrad.config.adapt import AdaptSettings, stored_settings
 from stopgrad.config.parse import read_yaml
 from stopgrad.data.dataset import ENOUGH
 from stopgrad.data.decoding.reading import Reading
@@ -52,8 +52,8 @@ from stopgrad.stored.run import Run, RunFolder
 if TYPE_CHECKING:
     from pandas import DataFrame
 
-IMAGES = 1000
-"""Maximum number of images that runs are compared on."""
+IMAGES, ADAPTED_IMAGES = 1000, 256
+"""Most images that runs are compared on, and the same if one has the large networks of `adapt`."""
 VIEWS = "simclr-32"
 """Name of the augmentations that make their two views."""
 
@@ -229,6 +229,7 @@ def _of_runs(
             "--data FOLDER"
         )
     size = max(own.view_size for own in settings) * 3 // 2  # crops are taken from it
+    most = ADAPTED_IMAGES if any(isinstance(own, AdaptSettings) for own in settings) else IMAGES
     skipped: list[Skipped] = []
 
     @cache
@@ -241,7 +242,7 @@ def _of_runs(
             skipped.extend(whole.skipped)
             for line in every.losses.notes() if every.losses else ():
                 logging.getLogger(__name__).warning("%s", line)
-            return materialise(every, IMAGES, size), whole.partition
+            return materialise(every, most, size), whole.partition
         first = learned.index(True) if any(learned) else 0
         own = run_data(folders[first], settings[first].data, source)
         own = own.read_as(reading).but(image_size=None, limit=1, download=False).fitted(fit)
@@ -249,8 +250,8 @@ def _of_runs(
         skipped.extend(dataset.skipped)
         if dataset.partition is not None and dataset.classes and len(dataset.val) < ENOUGH:
             files = load_dataset(own.but(limit=None), in_memory=False)
-            return materialise(files.without_labels(dataset.val), IMAGES, size), dataset.partition
-        return materialise(dataset.val, IMAGES, size), dataset.partition
+            return materialise(files.without_labels(dataset.val), most, size), dataset.partition
+        return materialise(dataset.val, most, size), dataset.partition
 
     found = []
     with phase("Comparing", len(paths)) as comparing, listed_once():

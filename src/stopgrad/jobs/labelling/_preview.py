@@ -15,7 +15,7 @@ from stopgrad.classifiers.classifier import Fit, fit_classes
 from stopgrad.classifiers.held_out import solve_classes, space_for
 from stopgrad.classifiers.labels import Ints
 from stopgrad.classifiers.model import lead
-from stopgrad.classifiers.ridge import in_turns
+from stopgrad.classifiers.ridge import Solution, in_turns
 from stopgrad.classifiers.space import Space
 from stopgrad.classifiers.trust import ByGroups
 from stopgrad.jobs.labelling._pool import Pool
@@ -57,7 +57,7 @@ class Preview:
         scored = scored_by(fit, pool.rows, known)
         if pool.exact.sum() < len(known.lots):  # predictions from other vectors would bias the shares
             return scored
-        return scored._replace(predicted=predictions(pool, known)[0])
+        return scored._replace(predicted=_predicted_by(fit.held.solution, fit.held.space, pool, known)[0])
 
 
 def predictions(pool: Pool, known: KnownLabels) -> tuple[Ints, NDArray[np.float32]]:
@@ -65,7 +65,12 @@ def predictions(pool: Pool, known: KnownLabels) -> tuple[Ints, NDArray[np.float3
     inside = known.take(pool.rows)
     labels = inside.labels
     space = space_for(pool.space, labels, ~inside.learned, inside.groups)
-    solution = solve_classes(space, labels, in_turns(labels.index))
+    return _predicted_by(solve_classes(space, labels, in_turns(labels.index)), space, pool, known)
+
+
+def _predicted_by(
+    solution: Solution, space: Space, pool: Pool, known: KnownLabels
+) -> tuple[Ints, NDArray[np.float32]]:
     batches = torch.arange(len(pool.rows)).split(8192)
     scores = torch.cat([solution.scores(space, rows) for rows in batches])
     return _classes(scores.argmax(1).numpy(), pool.rows, known), _column(
