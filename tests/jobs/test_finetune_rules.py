@@ -190,6 +190,16 @@ def test_no_window_is_used_if_a_rare_class_or_another_folder_shows_at_the_edge()
     assert window_for(rare, resize=window_for(usual)) == SQUEEZED
 
 
+def test_a_loss_of_one_class_prevents_a_window_among_many_classes_too(monkeypatch):
+    classes = np.concatenate([np.zeros(4, int), 1 + np.arange(96) // 2 % 19, np.full(COUNT - 100, -1)])
+    after = torch.cat([torch.full((4,), 0.3), torch.tensor([0.25, -0.25]).repeat(48)])
+    errors = iter([torch.zeros(100), after])
+    monkeypatch.setattr("stopgrad.adaptation.guesses.LabelledSquares.errors", lambda *_: next(errors))
+    monkeypatch.setattr("stopgrad.jobs.finetuning.window._limits", lambda *_: (1.0, 1.0))
+    window = Resize(fit="crop", crop=0.6, outside=(1.0, 1.0))
+    assert window_for(spots(classes), resize=window) == SQUEEZED
+
+
 @pytest.mark.parametrize(("label", "towards"), [(-1, 0), (1, 1)])
 def test_a_label_overrules_the_teacher(label, towards):
     learner = learner_with([[0.99, 0.01]] * 4)

@@ -95,14 +95,17 @@ class LabelledSquares(NamedTuple):
             errors[rows] = torch.linalg.solve(inverse[rows][:, rows], errors[rows])
         return errors.square().sum(1)
 
-    def any_loses(self, before: Tensor, after: Tensor) -> bool:
-        """Return whether the `errors` (N,) clearly rise in a folder, or in one of its classes."""
+    def any_loses(self, before: Tensor, after: Tensor, each_alone: bool = False) -> bool:
+        """Return whether the `errors` (N,) clearly rise in a folder, or in one of its classes.
+
+        With ``each_alone``, one of many need not lose more. That is for where false alarms cost little.
+        """
         of_folders = [self.folders == folder for folder in self.folders.unique()]
         of_classes = [
             rows & (self.classes == one) for rows in of_folders for one in self.classes[rows].unique()
         ]
         rise = after - before
-        return any(_any_is_clear(rise, parts) for parts in (of_folders, of_classes))
+        return any(_any_is_clear(rise, parts, each_alone) for parts in (of_folders, of_classes))
 
     def _apart(self) -> list[Tensor]:
         """Return the rows that are left out together: a group, unless a class has no other group."""
@@ -114,7 +117,7 @@ class LabelledSquares(NamedTuple):
         return together
 
 
-def _any_is_clear(rise: Tensor, parts: Sequence[Tensor]) -> bool:
+def _any_is_clear(rise: Tensor, parts: Sequence[Tensor], each_alone: bool) -> bool:
     """Return whether errors (N,) have risen in one of some parts, which are masks (N,).
 
     A few images may agree by chance, and so may one of many parts. So the rise must also exceed the usual
@@ -122,7 +125,8 @@ def _any_is_clear(rise: Tensor, parts: Sequence[Tensor]) -> bool:
     """
     tested = [rise[rows] for rows in parts if rows.sum() >= FEWEST]
     for own in tested:
-        chance = max(2.0, NormalDist().inv_cdf(1 - 0.05 / len(tested))) * float(rise.std()) / len(own) ** 0.5
+        bound = 2.0 if each_alone else max(2.0, NormalDist().inv_cdf(1 - 0.05 / len(tested)))
+        chance = bound * float(rise.std()) / len(own) ** 0.5
         mean, low, _ = interval_of_mean(own)
         if low > 0 and mean > max(LOSS, chance):
             return True

@@ -65,7 +65,8 @@ def best_window(
         errors = {window: tried(window)[1] for window in windows}
         for window, after in sorted(errors.items(), key=lambda one: float(one[1].mean())):
             gains = has_window or after.mean() < (1 - GAIN) * before.mean()
-            if gains and not tested.any_loses(before, after) and (limits := _limits(folders, window)):
+            is_better = gains and not tested.any_loses(before, after, each_alone=True)
+            if is_better and (limits := _limits(folders, window)):
                 return window.but(outside=limits)
     return whole
 
