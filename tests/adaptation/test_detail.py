@@ -150,6 +150,8 @@ def test_later_labels_get_the_full_size_if_they_need_it(adapt, fine, monkeypatch
     passes.reset_mock()
     assert "stopgrad refit run" in notes("run", "ab" * 15)
     assert not passes.called
+    assert "fine details" not in notes("run", "aabb" * 7)  # as many labels of the same classes, but corrected
+    assert "stopgrad refit run" in notes("run", "ab" * 15)
     said = sg.refit("run", "labels.csv", "better", quiet=True)["adapted"]["notes"]
     assert "no longer ignores fine details" in " ".join(said)
     assert (sizes_of("better")[-1], guesses_of(load_run(Path("better")))) == (256, set())

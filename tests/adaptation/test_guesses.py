@@ -156,6 +156,16 @@ def test_mirrored_classes_are_learned_by_every_command_that_gets_the_labels(monk
 
 
 @pytest.mark.ci
+def test_flips_are_tested_again_when_images_are_replaced_under_their_names(monkeypatch):
+    labels = dict(list(saved(letters("mirrored", 120), "data").items())[:48])
+    sg.adapt("data", "first", **BRIEF)
+    monkeypatch.setattr("stopgrad.jobs.classifying._guesses.CONFUSED", 0.05)
+    assert "ignores flips" in str(sg.classify("first", labels=labels)["notes"])
+    saved(letters("mirrored", 96)[::2], "data")  # both classes look the same now
+    assert "ignores flips" not in str(sg.classify("first", labels=labels)["notes"])
+
+
+@pytest.mark.ci
 @pytest.mark.parametrize(("ignore", "flips"), [(None, False), ("flip", True)])
 def test_a_continued_network_is_not_mirrored_unless_the_user_said_so(ignore, flips, monkeypatch):
     labels = saved(letters("mirrored", 64), "data")

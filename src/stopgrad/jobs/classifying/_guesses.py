@@ -1,5 +1,7 @@
 """Notice where a run's guesses hide what matters: a trimmed border, a flip or turn, or fine details."""
 
+import hashlib
+import json
 from contextlib import suppress
 
 import numpy as np
@@ -7,7 +9,7 @@ import numpy as np
 from stopgrad._utils.shell import quote
 from stopgrad.adaptation.guesses import BORDERS, DETAIL, FEWEST, SYMMETRIES, LabelledPart
 from stopgrad.adaptation.readapt import given_to, guesses_of, wrong_guesses
-from stopgrad.classifiers.labels import RANDOM
+from stopgrad.classifiers.labels import RANDOM, Ints
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying._classification import Classification
@@ -18,6 +20,8 @@ from stopgrad.networks.hub import is_at_hand
 
 CONFUSED = 0.2
 """Share of images that are taken for another class before a guess is tested."""
+WATCHED = 16
+"""Number of labelled images by whose change the test for fine details is known to be out of date."""
 NONE = "none"
 CUT_OFF = "cut off"
 """A value of the column ``flag``."""
@@ -52,7 +56,7 @@ def note_wrong_guesses(result: Classification) -> None:
 
 
 def _note_details(result: Classification, known: KnownLabels) -> None:
-    """The test takes seconds, so it is repeated only when the labels have doubled or have a new class."""
+    """The test takes seconds, so it is repeated only when the labels have doubled, or have really changed."""
     source, labels = result.embedded.source, known.labels
     loaded, settings = source.loaded, source.loaded.settings
     if not isinstance(settings, AdaptSettings) or DETAIL not in guesses_of(loaded):
@@ -70,7 +74,11 @@ def _note_details(result: Classification, known: KnownLabels) -> None:
         return str(bool(wrong_guesses(loaded, [examples], given=BORDERS | SYMMETRIES)))
 
     about = f"{DETAIL} {int((taught >= 0).sum()).bit_length()} {sorted(labels.classes)!a}"
-    if loaded.remembered(about, tested) == str(True):
+    embedded = result.embedded
+    some = np.random.default_rng(0).permutation(np.flatnonzero(taught >= 0))[:WATCHED].tolist()
+    watched = loaded.remembered(f"watched {about}", lambda: json.dumps([embedded.ids[row] for row in some]))
+    rows = [embedded.row_of[name] for name in json.loads(watched) if name in embedded.row_of]
+    if loaded.remembered(f"{about} {_digest(embedded, taught, rows)}", tested) == str(True):
         _advise(result, "leaves out fine details, but they tell your classes apart")
 
 
@@ -94,9 +102,14 @@ def _note_symmetries(result: Classification, known: KnownLabels) -> None:
 
     rows = np.flatnonzero(in_pair).tolist()
     groups = None if known.groups is None else known.groups[rows].tolist()
-    about = [result.embedded.part.ids[row] for row in rows], known.labels.index[rows].tolist(), groups
-    if (changes := loaded.remembered(f"symmetries {about!a}", tested)) != NONE:
+    about = f"symmetries {_digest(result.embedded, known.labels.index, rows)} {groups}"
+    if (changes := loaded.remembered(about, tested)) != NONE:
         _advise(result, f"ignores {changes}, but they tell '{pair[0]}' from '{pair[1]}'")
+
+
+def _digest(embedded: EmbeddedImages, classes: Ints, rows: list[int]) -> str:
+    """Return a text that changes with some images and their ``classes`` (N,). A name may be used again."""
+    return hashlib.sha256(embedded.vectors[rows].numpy().tobytes() + classes[rows].tobytes()).hexdigest()
 
 
 def _advise(result: Classification, what: str) -> None:
