@@ -37,7 +37,7 @@ SIDES = {
     "SimSiam": "",
     "the recipe of release 0.5": "recipe=one-core-0.5",
     "two views": "view_count=2 batch_size=128",
-    "views of 32 pixels": "views=moderate",
+    "views of 32 pixels": "view_scale=1",
     "a random first layer": "encoder.first_layer=random",
     "a trained last layer": "encoder.last_layer=trained",
     "float32": "precision=fp32",
@@ -46,7 +46,6 @@ SIDES = {
     "IsoLoss": "method=isoloss",
     "RAFT": "method=raft",
     "SIGReg": "method=sigreg",
-    "SIGReg, weaker": "method=sigreg distance.weight=0.015",
 }
 EVERY = 20
 """Steps after which the length of the run is fitted to the CPU time again."""

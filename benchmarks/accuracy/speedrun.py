@@ -7,13 +7,14 @@ The folders hold photographs of a training and a test part as JPEGs, a subfolder
 CIFAR-10 (https://www.cs.toronto.edu/~kriz/cifar.html). kNN finds the classes of all test images among all
 training images, by one piece of code for all sides:
 
-- ``stopgrad``: the command with ``--time``. Its clock runs from the start of Python to its end, evaluation
-  and report included. It has not seen the folder before.
+- ``stopgrad, default``: the command with ``--time``. Its clock runs from the start of Python to its end,
+  evaluation and report included. It has not seen the folder before.
+- ``stopgrad``: the same with ``--model resnet-p``, which learns from the patch teacher and by IsoLoss.
 - ``stopgrad, wide``: the same with ``--model resnet-w``.
-- ``stopgrad, teacher``: the default, but no gradient of IsoLoss reaches the encoder.
-- ``stopgrad, no teacher``: the default with IsoLoss alone.
-- ``stopgrad, contrastive``: the default with SimCLR in place of IsoLoss.
-- ``stopgrad, unsolved``: the default without the closed forms, which the next two sides also lack.
+- ``stopgrad, teacher``: ``stopgrad``, but no gradient of IsoLoss reaches the encoder.
+- ``stopgrad, no teacher``: ``stopgrad`` with IsoLoss alone.
+- ``stopgrad, contrastive``: ``stopgrad`` with SimCLR in place of IsoLoss.
+- ``stopgrad, unsolved``: ``stopgrad`` without the closed forms, which the next two sides also lack.
 - ``stopgrad, patches``: the same with the patterns alone, without IsoLoss.
 - ``stopgrad, simclr``: the same with the patterns, and SimCLR in place of IsoLoss.
 - ``lightly``: SimCLR with its projection head, loss and transform around our encoder `resnet-s`.
@@ -263,7 +264,8 @@ _SIMCLR = (
     "target.stop_gradient=false", "pairing=[{query: z1, key: z2, weight: 1}]",
 )  # fmt: skip
 SIDES: dict[str, Side] = {
-    "stopgrad": command(),
+    "stopgrad, default": command(),
+    "stopgrad": command("--model=resnet-p"),
     "stopgrad, wide": command("--model=resnet-w"),
     "stopgrad, teacher": command("--set=teacher.alone=0.9999"),
     "stopgrad, no teacher": command("--set=teacher=null"),

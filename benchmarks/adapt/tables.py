@@ -17,7 +17,7 @@ PRETRAINED = list(SETS)[:6]
 UNSEEN = ("imagenette", "omniglot", "nuclei", "brains", "symptoms")
 """The sets on which the constants of `share` and `joining` were not tuned."""
 RECIPES = {
-    "pretrain": ("**the default**", []),
+    "pretrain": ("**with the teacher**", ["--model=resnet-p"]),
     "unsolved": ("without closed forms", ["--recipe=photographs"]),
 }
 """The sides that run ``pretrain --time 3m``: title and flags."""

@@ -7,7 +7,6 @@ from pathlib import Path
 import pytest
 import yaml
 from PIL import Image
-from torch import nn
 
 from stopgrad.config.recipes import RECIPES
 from stopgrad.config.resolve import resolve
@@ -20,6 +19,7 @@ from stopgrad.lab.ledger.scale import SCALES
 from stopgrad.lab.ledger.schema import Result
 from stopgrad.lab.ledger.training import Training
 from stopgrad.lab.page import comparison as shown
+from stopgrad.networks.convnets import WIDTHS
 from stopgrad.training.trainer import Diverged
 
 EPOCHS = RECIPES[RECIPE]["epochs"]
@@ -140,6 +140,12 @@ def test_other_folders_get_the_same_work(count, epochs):
     assert table_of(count).base["epochs"] == epochs
 
 
+@pytest.mark.parametrize(("count", "expected"), [(60_000, (1, 18_000)), (6000, (3, None))])
+def test_a_short_run_sees_a_tenth_of_the_images_of_a_long_one(count, expected):
+    short = resolve(changes_of(next(iter(table_of(count).search().values()))))
+    assert (short.epochs, short.data.limit) == expected
+
+
 def test_a_failed_seed_is_never_left_out_of_a_mean(store):
     table = table_of(seeds=2)
     finish_search(table, store, lambda _: table.rates[1])
@@ -156,9 +162,9 @@ def test_a_failed_seed_is_never_left_out_of_a_mean(store):
         store.put(jobs[name].trial, Result(own), 1.0)
     rate = f"{table.rates[1]:g}"
     byol, simsiam, raft = (shown.cells(line_of(table, store, name)) for name in ("byol", "simsiam", "raft"))
-    assert byol == ("BYOL", "2", rate, "40.0 ± 28.3", "70.0 ± 0.0", "26", "40")
-    assert simsiam == ("SimSiam", "1 of 2", rate, "60.0", "70.0", "50", "40")
-    assert raft[3:] == ("-", "-", "-", "-")
+    assert byol == ("BYOL", "2", rate, "-", "40.0 ± 28.3", "70.0 ± 0.0", "26", "40")
+    assert simsiam == ("SimSiam", "1 of 2", rate, "-", "60.0", "70.0", "50", "40")
+    assert raft[3:] == ("-", "-", "-", "-", "-")
     assert shown.failures(table.lines(store)) == [
         "BYOL collapsed with seed 2, which is in its mean.",
         "RAFT diverged with seed 2.",
@@ -183,7 +189,7 @@ def test_uneven_classes_and_copies_do_not_flatter(store):
     numbers |= {"copies.exact": 16.0, "copies.near": 1.0, "copies.of": 200.0}
     jobs = {job.name: job for job in table.long_runs(store).values()}
     store.put(jobs["byol, seed 1"].trial, Result(numbers), 1.0)
-    assert shown.cells(line_of(table, store, "byol"))[3:5] == ("50.0", "55.0")
+    assert shown.cells(line_of(table, store, "byol"))[4:6] == ("50.0", "55.0")
     uneven, copies = shown.cautions(table.lines(store), {})
     assert "balanced" in uneven
     assert "17 of 200" in copies
@@ -200,18 +206,9 @@ def test_a_rate_that_diverges_loses(in_the_last_step, monkeypatch):
     assert comparison.try_rate({"recipe": "digits-smoke"}).numbers == {"validation": 0.0}
 
 
-def narrow(name, channels):
-    """An encoder with short vectors. Each probe of the recipe's encoder takes half a second."""
-    network = nn.Sequential(
-        nn.Conv2d(channels, 8, 4, stride=2), nn.BatchNorm2d(8), nn.AdaptiveAvgPool2d(2), nn.Flatten()
-    )
-    network.add_module("last", nn.Linear(32, 32))
-    return network
-
-
 @pytest.mark.usefixtures("quick_probes")
 def test_the_command_trains_prints_and_repeats_nothing(reproduce, ran, folder, monkeypatch):
-    monkeypatch.setattr("stopgrad.networks.encoders.convnet", narrow)
+    monkeypatch.setitem(WIDTHS, "convnet-128", (8, 16, 16, 16))  # probes of long vectors take seconds
     monkeypatch.setattr(comparison, "METHODS", ("isoloss",))
     monkeypatch.setattr(comparison, "REFERENCES", ())
     monkeypatch.setattr(comparison, "RIVALS", ())
@@ -229,6 +226,7 @@ def test_the_command_trains_prints_and_repeats_nothing(reproduce, ran, folder, m
     assert "2 classes: a (20), b (20); 20 images without a label" in first.err
     assert trained["lr"] == max(trained["tried"], key=lambda tried: tried["validation"])["lr"]
     assert trained["minutes"]["mean"] > 0
+    assert trained["features"]["mean"] == untrained["features"]["mean"] == 48
     assert 0 <= untrained["linear_probe"]["mean"] <= 1
     assert "IsoLoss" in (folder.parent / first.json["picture"]).read_text(encoding="utf-8")
 

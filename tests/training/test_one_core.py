@@ -6,11 +6,13 @@ import torch
 import stopgrad as sg
 from stopgrad.config.auto import work_in
 from stopgrad.config.facts import Facts, Machine
+from stopgrad.config.parse import merge
 from stopgrad.config.resolve import resolve
+from stopgrad.data.arrangement import Arrangement
 from stopgrad.data.sources import Survey
 from stopgrad.errors import UsageError
 from stopgrad.migrations.settings import migrate_settings
-from stopgrad.networks.convnets import EqualContrast, Quarters
+from stopgrad.networks.convnets import EqualContrast
 from stopgrad.networks.encoders import EncoderSettings, build_encoder
 from stopgrad.runs.processes import launch
 from stopgrad.stored.run import RunFolder
@@ -20,6 +22,7 @@ from stopgrad.training.pretrain import complete, run
 from stopgrad.training.session import Session
 from stopgrad.training.trainer import Trainer
 
+PHOTOS = Arrangement()
 FEW = {
     "recipe": "one-core",
     "data": {"name": "digits", "limit": 8},
@@ -57,16 +60,9 @@ def test_the_views_follow_the_size_of_whole_images(whole, view):
 
 
 def test_an_encoder_for_one_size_refuses_smaller_views():
-    with pytest.raises(UsageError, match=r"24 pixels, but convnet-s takes only .* --set views=moderate"):
+    with pytest.raises(UsageError, match=r"24 pixels, but convnet-s takes only .* --set view_scale=1"):
         session_of(encoder={"name": "convnet-s"})
-    assert session_of(encoder={"name": "convnet-s"}, views="moderate").views.size == 32
-
-
-@pytest.mark.parametrize("shape", [(1, 1), (3, 3), (4, 4), (5, 2)])
-def test_quarters_are_those_of_adaptive_pooling(shape):
-    maps = torch.rand(2, 3, *shape)
-    pooled = torch.nn.functional.adaptive_avg_pool2d(maps, 2)
-    torch.testing.assert_close(Quarters()(maps), pooled.permute(0, 2, 3, 1).flatten(1))
+    assert session_of(encoder={"name": "convnet-s"}, view_scale=1).views.size == 32
 
 
 def test_strong_patches_get_one_contrast_and_flat_ones_stay_weak():
@@ -74,28 +70,97 @@ def test_strong_patches_get_one_contrast_and_flat_ones_stay_weak():
     assert EqualContrast()(maps)[0, 0, 0].tolist() == pytest.approx([1, 1, 0.03], abs=0.005)
 
 
-@pytest.mark.parametrize(("name", "channels"), [("convnet-64", 256), ("convnet-128", 512)])
-def test_the_last_layer_starts_as_the_mean_over_the_image(name, channels):
-    body, images = build_encoder(EncoderSettings(name=name), 3, 32).eval().body, torch.rand(2, 3, 32, 32)
-    torch.testing.assert_close(body(images), body[:-2](images).mean((2, 3)).repeat(1, 512 // channels))
+@pytest.mark.parametrize("size", [8, 24, 40])
+@pytest.mark.parametrize(("name", "width"), [("convnet-64", 448), ("convnet-128", 640)])
+def test_the_last_layer_starts_as_the_means_of_all_blocks(name, width, size):
+    encoder, images = build_encoder(EncoderSettings(name=name), 3, 32), torch.rand(4, 3, size, size)
+    by_the_layer = encoder(images)
+    encoder.body.last.requires_grad_(False)
+    torch.testing.assert_close(encoder(images), by_the_layer)
+    assert encoder.width == width
+
+
+def test_a_solved_layer_is_used_in_training_too():
+    body, images = build_encoder(EncoderSettings(name="convnet-64"), 3, 32).body, torch.rand(4, 3, 24, 24)
+    body.last.requires_grad_(False).reset_parameters()
+    torch.testing.assert_close(body(images), body.last(body.cells(images)))
+
+
+def test_all_blocks_vary_equally_after_the_emphasis():
+    body = build_encoder(EncoderSettings(name="convnet-64"), 3, 32).body
+    cells = body.cells(torch.rand(8, 3, 24, 24))
+    blocks = (cells * body.emphasis(cells)).split([9 * 64, 4 * 128, 4 * 256], dim=1)
+    assert [one.var(0).mean().item() for one in blocks] == pytest.approx([1, 1, 1], rel=1e-4)
+
+
+def settings_on(images=50_000, side=32, seen=PHOTOS, device="cpu", **changes):
+    facts = Facts(Machine(device), Survey(images, 9, side, side, None), arrangement=seen)
+    return resolve(merge({"data": {"name": "photos"}}, changes), facts)
 
 
 @pytest.mark.parametrize(
     ("minutes", "cores", "images", "expected"),
     [
-        (5, 1, 50_000, ("convnet-64", 12)),
-        (5, 2, 50_000, ("convnet-128", 12)),
-        (10, 1, 6000, ("convnet-128", 100)),
-        (600, 8, 10**7, ("convnet-128", 1)),
+        (2, 1, 50_000, ("convnet-64", 6)),
+        (2, 2, 50_000, ("convnet-128", 6)),
+        (30, 1, 6000, ("convnet-128", 50)),
+        (600, 8, 10**7, ("convnet-256", 1)),
     ],
 )
 def test_network_and_epochs_follow_time_cores_and_images(minutes, cores, images, expected):
-    changes = {"recipe": "one-core", "work": work_in(60 * minutes, cores * 1e11, "one-core")}
-    own = resolve(
-        changes | {"data": {"name": "photos"}}, Facts(Machine("cpu"), Survey(images, 9, 32, 32, None))
-    )
+    own = settings_on(images, recipe="one-core", work=work_in(60 * minutes, cores * 1e11, finely=True))
     assert (own.encoder.name, own.epochs) == expected
     assert own.schedule.warmup_epochs == own.epochs / 32
+
+
+@pytest.mark.parametrize(("epochs", "name"), [(4, "convnet-64"), (5, "convnet-128"), (40, "convnet-256")])
+def test_few_epochs_get_a_narrow_network_on_any_machine(epochs, name):
+    assert settings_on(10_000, epochs=epochs, work=8).encoder.name == name
+
+
+@pytest.mark.parametrize(
+    ("side", "seen", "expected"),
+    [
+        (32, PHOTOS, ("moderate", 32, 24, 1)),
+        (224, PHOTOS, ("moderate", 48, 32, 1)),
+        (64, Arrangement(upright=False), ("mild-turned", 48, 32, 1)),
+        (64, Arrangement(handed=True), ("mild-unflipped", 48, 32, 1)),
+        (360, Arrangement(centred=True, upright=False, empty_rim=True), ("middle-turned", 48, 32, 0.7)),
+        (360, Arrangement(centred=True, empty_rim=True), ("middle", 48, 32, 0.7)),
+    ],
+)
+def test_views_and_sizes_follow_the_images(side, seen, expected):
+    own = settings_on(side=side, seen=seen, recipe="one-core")
+    assert (own.views, own.view_size, own.make_views().size, own.encoder.resize.crop) == expected
+
+
+@pytest.mark.parametrize(
+    "changes", [{}, {"epochs": 1}, {"work": 8}, {"method": "byol"}, {"encoder": {"name": "auto"}}]
+)
+def test_the_default_has_no_teacher_if_there_is_time(changes):
+    own = settings_on(**{"work": 0.01} | changes)
+    assert (own.recipe, own.any_teacher, own.view_count) == ("one-core", None, 4)
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"work": 0},
+        {"epochs": 2, "images": 900},
+        {"epochs": 2, "data": {"limit": 900}},
+        {"seen": None},
+        {"seen": Arrangement(handed=True)},
+        {"side": 16},
+        {"view_size": 16},
+        {"device": "cuda"},
+        {"data": {"channels": 13}},
+        {"encoder": {"name": "resnet-p"}},
+        {"teacher": {"centre": 0}},
+        {"recipe": "photographs"},
+    ],
+)
+def test_the_teacher_stays_for_short_runs_other_images_and_the_users_choices(changes):
+    assert settings_on(**{"work": 0.02} | changes).teacher.name == "patches"
 
 
 @pytest.mark.parametrize("precision", ["fp32", "bf16"])
@@ -109,12 +174,12 @@ def test_muon_rounds_only_where_recipe_and_precision_ask_for_it(recipe, precisio
 def test_only_the_layers_in_the_middle_get_gradients():
     body = session_of().learner.encoder.body
     trained = {name.split(".")[0] for name, weight in body.named_parameters() if weight.requires_grad}
-    assert trained == {"block1", "block2", "block3"}
+    assert trained == {"blocks"}
 
 
 def test_a_run_of_release_0_5_keeps_its_recipe():
     stored = resolve(FEW | {"recipe": "one-core-0.5"}).model_dump(mode="json")
-    del stored["view_count"], stored["optimizer"]["follows_precision"]
+    del stored["view_scale"], stored["view_count"], stored["optimizer"]["follows_precision"]
     then = resolve(migrate_settings(stored | {"format": 5, "recipe": "one-core"}, "config.yaml"))
     assert then == resolve(FEW | {"recipe": "one-core-0.5"})
     assert migrate_settings({"format": 6, "recipe": "one-core"}, "config.yaml")["recipe"] == "one-core"
@@ -132,7 +197,5 @@ def test_a_stopped_run_ends_with_the_same_bits_and_a_solved_layer(
     before = sg.load_encoder(tmp_path / "stopped")
     run(settings, tmp_path / "stopped", resume=True, show_progress=False)
     same_state(*(RunFolder(tmp_path / name).checkpoint for name in ("whole", "stopped")))
-    images = torch.rand(2, 1, 32, 32)
-    first, second = before(images).chunk(2, dim=1)
-    torch.testing.assert_close(first, second)  # still the mean over the image, twice
-    assert not torch.allclose(*sg.load_encoder(tmp_path / "whole")(images).chunk(2, dim=1))
+    assert not before.body.last.bias.any()
+    assert sg.load_encoder(tmp_path / "whole").body.last.bias.all()

@@ -47,7 +47,7 @@ def test_every_recipe_serves_every_method():
             settings = resolve({"method": method, "recipe": recipe})
             assert (settings.method, settings.recipe) == (method, recipe)
             own = RECIPES[recipe] | RECIPES[recipe].get("methods", {}).get(method, {})
-            epochs = round(600_000 / 4096) if recipe == "one-core" else own["epochs"]  # for so many digits
+            epochs = round(300_000 / 4096) if recipe == "one-core" else own["epochs"]  # for so many digits
             assert (settings.epochs, settings.batch_size) == (epochs, own["batch_size"])
 
 

@@ -2,14 +2,14 @@
 
 import math
 from collections.abc import Mapping
-from typing import Any, Literal, cast
+from typing import Any, Literal, NamedTuple, cast
 
 from stopgrad.config.facts import Facts, Machine, Weights
 from stopgrad.config.parse import merge
 from stopgrad.config.recipes import OF_DATA, RECIPES
 from stopgrad.data.arrangement import Arrangement
 from stopgrad.data.augment.geometry import MIDDLE
-from stopgrad.data.sources import Survey
+from stopgrad.data.sources import DataSettings, Survey
 from stopgrad.errors import UsageError, unknown
 from stopgrad.methods.catalog import lookup
 from stopgrad.methods.target import Teacher
@@ -25,6 +25,14 @@ from stopgrad.networks.encoders import (
 )
 from stopgrad.networks.patches import PATCHES
 from stopgrad.networks.timm_names import STAGES
+
+
+class Effort(NamedTuple):
+    """The ``work`` of a run, and the ``images`` that it sees. An image counts once per epoch."""
+
+    work: float
+    images: int
+
 
 Precision = Literal["fp32", "bf16", "fp16"]
 USUAL_METHOD = "directpred"
@@ -54,20 +62,28 @@ WORK = (0.0, 2.0, 8.0, 32.0)
 """The levels of `RunSettings.work`. They are far apart, because a measured speed is noisy."""
 AMPLE = WORK[1]
 """Work from which larger networks and images are used."""
-WIDER = 0.05
-"""Work from which `ONE_CORE` has its wider network: about eight minutes of one core."""
-SHOWN = 600_000
+WIDER = {
+    "convnet-64": Effort(0.0, 0),
+    "convnet-128": Effort(0.02, 50_000),
+    "convnet-256": Effort(0.3, 400_000),
+}
+"""The networks of `ONE_CORE`, and the run from which each is used. One core has a work of 0.003 a minute."""
+LEARN_ALONE = ("byol", "simsiam", "directpred", "isoloss", "raft", "sigreg")
+"""Methods for which `ONE_CORE` can be the default."""
+ALONE = Effort(0.01, 30_000)
+"""The run from which `ONE_CORE` is the default."""
+SHOWN = 300_000
 """Number of images that `ONE_CORE` sees without a time limit; an image counts once per epoch."""
 USUAL_SECONDS = 900.0
 """The time that is assumed without a limit."""
 
 
-def work_in(seconds: float | None, speed: float, recipe: str = "auto") -> float:
+def work_in(seconds: float | None, speed: float, finely: bool = False) -> float:
     """Return the level of `WORK` that fits into a time, at ``speed`` floating-point operations per second.
 
-    The recipe `ONE_CORE` has the level `WIDER` too.
+    ``finely`` adds the levels on which only `ONE_CORE` depends.
     """
-    levels = (*WORK, WIDER) if recipe == ONE_CORE else WORK
+    levels = (*WORK, ALONE.work, *(least.work for least in WIDER.values())) if finely else WORK
     return max(level for level in levels if level <= speed * (seconds or USUAL_SECONDS) / 1e15)
 
 
@@ -124,6 +140,23 @@ def recipe_for(name: str, method: str, data: str, started: bool) -> str:
     if name not in known:
         raise unknown("recipe", name, ["auto", "paper", *known])
     return name
+
+
+def learns_alone(
+    facts: Facts, work: float, data: DataSettings, epochs: int | None = None, view_size: int | None = None
+) -> bool:
+    """Return whether a method with `ONE_CORE` is expected to beat the patch teacher.
+
+    The teacher is ready in seconds, so it wins the shortest runs. It also knows better where a pattern
+    is, which tells signs and letters apart. The recipe was not made for a GPU, many bands, tiny images,
+    or too few to be judged. ``epochs`` and ``view_size`` are the user's.
+    """
+    found = facts.images
+    if found is None or facts.arrangement is None or facts.machine.device != "cpu":
+        return False
+    shown = (epochs or math.inf) * min(found.images, data.limit or found.images)
+    suits = not facts.arrangement.handed and data.count <= 4 and (view_size or _side(found)) >= 24
+    return suits and work >= ALONE.work and shown >= ALONE.images
 
 
 def image_size(weights: Weights, work: float, enough: int = ENOUGH) -> int | None:
@@ -266,15 +299,34 @@ def photographs(
     }
 
 
-def one_core(work: float, images: int | None, epochs: int | None) -> dict[str, Any]:
-    """Return what the recipe `ONE_CORE` changes for the work, the training images and the user's epochs.
+def one_core(
+    found: Survey | None,
+    work: float,
+    arrangement: Arrangement | None = None,
+    ignores: bool = False,
+    crop: float | None = None,
+    view_size: int | None = None,
+    epochs: int | None = None,
+) -> dict[str, Any]:
+    """Return what the recipe `ONE_CORE` changes for the images and the work.
 
-    The wider network needs a few minutes to catch up with the narrow one. Muon takes longer for its matrices,
-    so it gets larger batches.
+    A wider network needs a while to catch up with a narrow one. See `first_stages` for the arguments.
     """
-    own: dict[str, Any] = {"encoder": {"name": "convnet-128"}, "batch_size": 128} if work >= WIDER else {}
-    if epochs is None and images:
-        epochs = round(min(200, max(1, SHOWN / images)))
+    shown = epochs * found.images if epochs and found else math.inf
+    name = [name for name, least in WIDER.items() if work >= least.work and shown >= least.images][-1]
+    own: dict[str, Any] = {"encoder": {"name": name}}
+    if found is not None:
+        seen, size = arrangement or Arrangement(), view_size or (48 if _side(found) >= 48 else 32)
+        epochs = epochs or round(min(200, max(1, max(SHOWN, WIDER[name].images) / found.images)))
+        own |= {
+            "data": {"image_size": min(_side(found), size * 3 // 2)},
+            "views": views_for(seen, ignores, upright="moderate"),
+            "view_size": size,
+            # the network shrinks a view to an eighth, and would lose the rim of other sizes
+            "view_scale": int(0.75 * size / 8) * 8 / size if size >= 32 else 0.75,
+            "evaluation": {"every": -(-epochs // 10), "images": 512, "labelled": 10_000},
+        }
+        own = merge(own, _for_middles(found, seen, own["views"], size, crop))
     return own if epochs is None else {**own, "epochs": epochs, "schedule": {"warmup_epochs": epochs / 32}}
 
 
@@ -314,11 +366,22 @@ def first_stages(
     }
     if arrangement is not None and kept < STAGES:
         own["methods"]["isoloss"]["encoder"] = {"last_layer": "solved"}
-    side = _side(found)
-    if crop == MIDDLE or (crop is None and seen.empty_rim and not seen.handed and side >= 2 * size):
-        own["views"] = own["views"].replace("mild", "middle")
-        own |= {"encoder": {"resize": {"crop": MIDDLE}}, "data": {"image_size": min(side, 7 * size // 4)}}
+    own |= _for_middles(found, seen, own["views"], size, crop)
     return merge({**recipe, "methods": {"distil": {"projector": {"hidden": ()}}}}, own)
+
+
+def _for_middles(
+    found: Survey, seen: Arrangement, views: str, size: int, crop: float | None
+) -> dict[str, Any]:
+    """Return the changes that leave out the rim of large images, if it is background or ``crop`` says so."""
+    side = _side(found)
+    if crop != MIDDLE and (crop is not None or not seen.empty_rim or seen.handed or side < 2 * size):
+        return {}
+    return {
+        "views": views.replace("moderate", "mild").replace("mild", "middle"),
+        "encoder": {"resize": {"crop": MIDDLE}},
+        "data": {"image_size": min(side, 7 * size // 4)},
+    }
 
 
 def views_for(images: Arrangement, ignores: bool, upright: str = "mild") -> str:

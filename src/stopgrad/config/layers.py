@@ -77,13 +77,33 @@ class Request:
         if changes.get("recipe") == "paper" and not _complete(changes):
             # a run's config.yaml must not get the values of settings that are newer than it is
             recipe = AS_PUBLISHED.get(recipe, recipe)
-        return cls(changes, facts, given, method, recipe)
+        request = cls(changes, facts, given, method, recipe)
+        if request._learns_alone():
+            return replace(request, given={**given, "recipe": auto.ONE_CORE}, recipe=auto.ONE_CORE)
+        return request
+
+    @property
+    def may_learn_alone(self) -> bool:
+        """Whether the recipe `auto.ONE_CORE` may be the default: the user has chosen none of its parts."""
+        given, encoder = self.given, section(self.given, "encoder")
+        is_open = given.get("recipe", "auto") == "auto" and not given.keys() & {"teacher", *KINDS}
+        is_new = self.recipe == auto.PHOTOGRAPHS and encoder.keys() <= {"resize"}
+        return is_open and is_new and self.method in auto.LEARN_ALONE
+
+    def _learns_alone(self) -> bool:
+        if not self.may_learn_alone or (found := self.facts.images) is None:
+            return False
+        checked = layered(replace(self, facts=replace(self.facts, images=None)))
+        chosen = {key: getattr(checked, key) for key in ("epochs", "view_size") if key in self.given}
+        return auto.learns_alone(self.facts, _work(self.given), checked.data.but(**found.decided), **chosen)
 
     @property
     def needs_images(self) -> bool:
         """Whether a default depends on the images. None does in the `config.yaml` of a run."""
-        counts_them = self.recipe == auto.ONE_CORE and "epochs" not in self.given
-        return (counts_them or self.recipe not in RECIPES) and not _complete(self.given)
+        follows_them = (
+            self.recipe == auto.ONE_CORE and not {"epochs", "views", "view_size"} <= self.given.keys()
+        )
+        return (follows_them or self.recipe not in RECIPES) and not _complete(self.given)
 
     @property
     def may_solve(self) -> bool:
@@ -99,7 +119,8 @@ class Request:
     @property
     def needs_arrangement(self) -> bool:
         """Whether a default depends on how the images are arranged."""
-        return self.may_solve or self.is_cut or _may_cut(self.changes, self.facts)
+        is_alone = self.may_learn_alone or self.recipe == auto.ONE_CORE
+        return self.may_solve or self.is_cut or is_alone or _may_cut(self.changes, self.facts)
 
     @property
     def chose_width(self) -> bool:
@@ -260,9 +281,12 @@ def _recipe(request: Request) -> Nested:
 
 def _of_one_core(request: Request) -> Nested:
     given, found = request.given, request.facts.images
-    limit = _positive(section(given, "data").get("limit"))
-    count = None if found is None else min(found.images, limit or found.images)
-    own = auto.one_core(_work(given), count, _positive(given.get("epochs")))
+    if found is not None and (limit := _positive(section(given, "data").get("limit"))):
+        found = replace(found, images=min(found.images, limit))
+    own = auto.one_core(
+        found, _work(given), request.facts.arrangement, bool(request.changes.get("ignore")), _crop(request),
+        _positive(given.get("view_size")), _positive(given.get("epochs")),
+    )  # fmt: skip
     if _name(given) not in (None, *WIDTHS, *SMALL):  # it has no layer to solve
         return merge(own, {"encoder": {"last_layer": "trained"}})
     return own

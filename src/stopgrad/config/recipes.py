@@ -78,8 +78,9 @@ TINY_IMAGENET: dict[str, Any] = {**CIFAR, "views": "simclr-96", "view_size": 64}
 # docs/measurements/one_core.md. `stopgrad.config.auto.one_core` adds what depends on the length of a run.
 ONE_CORE: dict[str, Any] = {
     "data": {"image_size": 32},
-    "views": "reduced",
+    "views": "moderate",
     "view_size": 32,
+    "view_scale": 0.75,
     "view_count": 4,
     "encoder": {"name": "convnet-64", "first_layer": "whitened", "last_layer": "solved"},
     "projector": {"hidden": (256,), "out": 128},
@@ -93,11 +94,14 @@ ONE_CORE: dict[str, Any] = {
         "follows_precision": True,
         "predictor": {"lr_scale": 4},
     },
-    "schedule": {"warmup_epochs": 0.375},
-    "epochs": 12,
+    "schedule": {"warmup_epochs": 0.1},
+    "epochs": 3,
     "batch_size": 64,
     "evaluation": {"raw": False, "calibrated": True},
-    "methods": {"isoloss": {"target": {"kind": "same"}}},  # it needs no second network
+    "methods": {
+        "isoloss": {"target": {"kind": "same"}},  # it needs no second network
+        "sigreg": {"distance": {"weight": 0.015}},
+    },
 }
 
 # What release 0.5 called one-core. Its runs and the stored table of methods name it.

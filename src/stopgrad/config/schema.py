@@ -115,8 +115,8 @@ class RunSettings(StoredSettings):
     photographs is what auto chooses for your own images, but without the closed forms."""
     work: float | None = Field(None, ge=0)
     """The computing for which the defaults for your own images are chosen, in 10^15 operations. From 2 on,
-    networks and images are larger, and from 0.05 on the network of the recipe one-core. null: what this
-    machine does within --time, or in 15 minutes."""
+    networks and images are larger. From 0.01 on, a CPU trains most images with the recipe one-core, whose
+    network grows at 0.02 and 0.3. null: what this machine does within --time, or in 15 minutes."""
     data: DataSettings = DataSettings()
     """Which images to learn from."""
     views: str | Views
@@ -127,6 +127,9 @@ class RunSettings(StoredSettings):
     solo-learn-96."""
     view_size: int = Field(ge=4)
     """Width and height in pixels of the images given to the encoder. Smaller images are faster."""
+    view_scale: float = Field(1.0, ge=0.25, le=1)
+    """Side of the named views, as a share of view_size. Below 1 a step is faster, but the encoder must take
+    images of both sizes."""
     view_count: int = Field(2, ge=2, le=256)
     """Number of views of each image in a step. The loss is the mean over all pairs of them. Time and memory
     of a step grow in proportion."""
@@ -256,7 +259,7 @@ class RunSettings(StoredSettings):
         """The augmentations of both views."""
         if not isinstance(self.views, str):
             return self.views
-        views = preset(self.views, self.view_size)
+        views = preset(self.views, round(self.view_scale * self.view_size))
         return views.for_bands() if self.data.spectral else views
 
 

@@ -1,17 +1,26 @@
-"""The encoders of the recipe one-core: four convolutions between two layers that are set from the images.
+"""The encoders of the recipe one-core: a few convolutions between two layers that are set from the images.
 
 Shapes: B batch, C channels, H W rows and columns of a feature map.
 """
 
-from collections import OrderedDict
+from collections.abc import Iterator
+from itertools import pairwise
 
 import torch
 from torch import Tensor, nn
 
-WIDTHS = {f"convnet-{width}": width for width in (64, 128)}
-"""Name -> channels of the first trained convolution. Each further one has twice as many."""
-PATTERNS, FEATURES = 32, 512
-"""Number of filters in the first layer, and length of the vectors."""
+from stopgrad.networks.adapted import pool
+
+WIDTHS = {
+    "convnet-64": (32, 64, 128, 256),
+    "convnet-128": (64, 128, 256, 256),
+    "convnet-256": (64, 256, 512, 512),
+}
+"""Name -> channels of the first layer, and of each trained block."""
+POOLED = 2
+"""Number of blocks that halve the sides of their maps."""
+CELLS = (3, 2, 2)
+"""Cells a side in which the last layer reads each block."""
 FLAT = 0.1
 """Added to the mean square of a patch's responses, so that the noise in flat patches stays weak."""
 
@@ -24,48 +33,55 @@ class EqualContrast(nn.Module):
         return maps * (maps.square().mean(1, keepdim=True) + FLAT).rsqrt()
 
 
-class Quarters(nn.Module):
-    """The means in the four quarters of a map, like ``AdaptiveAvgPool2d(2)``, but with a faster gradient."""
+class Convnet(nn.Module):
+    """One of `WIDTHS`, for images of at least 8 pixels.
 
-    def forward(self, maps: Tensor) -> Tensor:
-        """Return the means (B, 4 C) of maps (B, C, H, W), quarter by quarter."""
-        rows, columns = (_halves(side).to(maps) for side in maps.shape[2:])
-        shares = (rows[:, None, :, None] * columns[None, :, None, :]).reshape(1, 4, -1)
-        return (shares.expand(maps.shape[0], -1, -1) @ maps.permute(0, 2, 3, 1).flatten(1, 2)).flatten(1)
-
-
-def _halves(side: int) -> Tensor:
-    """Return the weights (2, side) of the means of both halves. A middle position belongs to both."""
-    half = (side + 1) // 2
-    first = (torch.arange(side) < half) / half
-    return torch.stack([first, first.flip(0)])
-
-
-def convnet(name: str, channels: int) -> nn.Sequential:
-    """Build one of `WIDTHS`, for images of at least 8 pixels.
-
-    Its last layer starts as the mean of the four quarters. So a training that leaves this layer as it is
-    learns features that mean the same everywhere in the image.
+    Its last layer reads a grid of cells in every block, and starts as their means over the image. So a
+    training that leaves this layer as it is learns features that mean the same everywhere.
     """
 
-    def block(inputs: int, outputs: int, pooled: bool) -> nn.Module:
-        convolution = nn.Conv2d(inputs, outputs, kernel_size=3, padding=1, bias=False)
-        # pooling comes before the normalisation, which then has a quarter of the work
-        pooling = nn.MaxPool2d(2) if pooled else nn.Identity()
-        return nn.Sequential(convolution, pooling, nn.BatchNorm2d(outputs), nn.ReLU(inplace=True))
+    def __init__(self, name: str, channels: int) -> None:
+        super().__init__()
+        patterns, *self.widths = WIDTHS[name]
+        first = nn.Conv2d(channels, patterns, kernel_size=4, stride=2, padding=1, bias=False)
+        self.first = nn.Sequential(first, EqualContrast(), nn.ReLU(inplace=True))
+        pairs = enumerate(pairwise(WIDTHS[name]))
+        self.blocks = nn.ModuleList(_block(*pair, pooled=place < POOLED) for place, pair in pairs)
+        areas = torch.tensor(CELLS).square().repeat_interleave(torch.tensor(self.widths))
+        means = (torch.eye(len(areas)) / areas).repeat_interleave(areas, dim=1)
+        self.last = nn.Linear(means.shape[1], len(means))
+        self.last.load_state_dict({"weight": means, "bias": torch.zeros(len(means))})
 
-    width = WIDTHS[name]
-    layers = OrderedDict(
-        patterns=nn.Conv2d(channels, PATTERNS, kernel_size=4, stride=2, padding=1, bias=False),
-        contrast=EqualContrast(),
-        positive=nn.ReLU(inplace=True),
-        block1=block(PATTERNS, width, pooled=True),
-        block2=block(width, 2 * width, pooled=True),
-        block3=block(2 * width, 4 * width, pooled=False),
-        quarters=Quarters(),
-        last=(last := nn.Linear(16 * width, FEATURES)),
-    )
-    with torch.no_grad():
-        last.weight.copy_(torch.eye(4 * width)[torch.arange(FEATURES) % (4 * width)].repeat(1, 4) / 4)
-        last.bias.zero_()
-    return nn.Sequential(layers)
+    def forward(self, images: Tensor) -> Tensor:
+        """Return the vectors (B, D) of normalised images. D is the number of channels in all blocks."""
+        if self.training and not self.last.weight.requires_grad and not self.last.bias.any():
+            # the layer is still the means, and nearly all of its weights are zero
+            return torch.cat([maps.mean((2, 3)) for maps in self._maps(images)], dim=1)
+        vectors: Tensor = self.last(self.cells(images))
+        return vectors
+
+    def cells(self, images: Tensor) -> Tensor:
+        """Return the inputs of the last layer: the means in the `CELLS` of each block."""
+        pairs = zip(self._maps(images), CELLS, strict=True)
+        return torch.cat([pool(maps, central=False, cells=count) for maps, count in pairs], dim=1)
+
+    def emphasis(self, cells: Tensor) -> Tensor:
+        """Return factors (E,) with which all blocks vary equally, from the `cells` (N, E) of some images.
+
+        Without them, a ridge would damp some blocks far more than others.
+        """
+        blocks = cells.split([width * count**2 for width, count in zip(self.widths, CELLS, strict=True)], 1)
+        return torch.cat([one.var(0).mean().clamp(min=1e-12).rsqrt().expand(one.shape[1]) for one in blocks])
+
+    def _maps(self, images: Tensor) -> Iterator[Tensor]:
+        maps = self.first(images)
+        for block in self.blocks:
+            maps = block(maps)
+            yield maps
+
+
+def _block(inputs: int, outputs: int, pooled: bool) -> nn.Module:
+    convolution = nn.Conv2d(inputs, outputs, kernel_size=3, padding=1, bias=False)
+    # pooling comes before the normalisation, which then has a quarter of the work
+    pooling = nn.MaxPool2d(2) if pooled else nn.Identity()
+    return nn.Sequential(convolution, pooling, nn.BatchNorm2d(outputs), nn.ReLU(inplace=True))

@@ -19,7 +19,7 @@ from stopgrad.errors import UsageError, first_line, unknown
 from stopgrad.networks import stages
 from stopgrad.networks._given import MODULE, required
 from stopgrad.networks.adapted import ADAPTED, Adapted, Source, SourceName, parse_name
-from stopgrad.networks.convnets import WIDTHS, convnet
+from stopgrad.networks.convnets import WIDTHS, Convnet
 from stopgrad.networks.patches import PATCHES, PatchEncoder
 from stopgrad.networks.timm_names import TIMM_PREFIX, published_config, split_name, with_classes
 
@@ -57,7 +57,7 @@ class EncoderSettings(Frozen):
     name: str = CONVNET_S
     """resnet-s and resnet-m (small ResNets, which a CPU trains in minutes), resnet-p (resnet-s with one
     wide first layer, for first_layer=patches), resnet-w (resnet-p with more channels, for long runs),
-    convnet-s (for the bundled digits), convnet-64 and convnet-128 (four convolutions, for the recipe
+    convnet-s (for the bundled digits), convnet-64, -128 and -256 (four convolutions, for the recipe
     one-core), convnet-m (its encoder in release 0.5), resnet18, resnet50, or timm/NAME for any model of timm,
     also with arguments: timm/resnet18(act_layer='silu'). timm/resnet18(stages=2) has only the first two
     stages, which --stages 2 asks for too. auto chooses one that suits the images and the device."""
@@ -77,10 +77,10 @@ class EncoderSettings(Frozen):
     first_layer: Literal["random", "whitened", "patches"] = "random"
     """How the first convolution starts. random: with random filters. whitened: its filters are the main
     patterns of your images, at equal strength. A new network then learns faster. patches: they are clusters
-    of small patches, as in the patch teacher, and are not trained. Nor are the whitened ones of convnet-64
-    and convnet-128."""
+    of small patches, as in the patch teacher, and are not trained. Nor are the whitened ones of convnet-64,
+    -128 and -256."""
     last_layer: Literal["trained", "solved"] = "trained"
-    """The last linear layer of resnet-s, -p, -w and -m, and of convnet-64 and -128. solved: after the
+    """The last linear layer of resnet-s, -p, -w and -m, and of convnet-64 to -256. solved: after the
     training, it is replaced by the closed form of linear BYOL on its inputs, which keeps what an image shares
     with its views. The first stages of a ResNet get such a layer for this purpose, and linear=True in their
     name."""
@@ -191,7 +191,7 @@ def build_encoder(
     elif settings.name == CONVNET_M:
         body = _convnet_m(channels)
     elif settings.name in WIDTHS:
-        body = convnet(settings.name, channels)
+        body = Convnet(settings.name, channels)
     elif settings.name in SMALL or settings.name.startswith(TIMM_PREFIX):
         body = timm_model(settings.name, channels, image_size)
     elif settings.name.startswith(MODULE):

@@ -50,8 +50,8 @@ OUTCOMES: dict[str, tuple[Tone, str]] = {
     "open": ("open", "The encoder is not clearly better or worse than the frozen network."),
 }
 """The tone and the headline for each outcome of the comparison with the frozen network."""
-OTHERS = ("isoloss", "patches")
-"""Methods that a report may suggest to try next."""
+OTHERS, OTHERS_ALONE = ("isoloss", "patches"), ("isoloss", "simsiam")
+"""Methods that a report may suggest to try next, and the same for the recipe one-core."""
 REPLACEABLE = 0.7
 """Share of the frozen vector from which cheaper layers can hardly predict an adapted encoder."""
 LATE = 0.75
@@ -409,7 +409,8 @@ def _other_method(run: Run, folder: str) -> list[Step]:
         return []
     if "stages=" in str(_part(settings, "encoder").get("name")):  # patches would undo its pretraining
         return []
-    other = next(name for name in OTHERS if name != settings["method"])
+    others = OTHERS_ALONE if settings.get("recipe") == "one-core" else OTHERS
+    other = next(name for name in others if name != settings["method"])
     recipe = "" if settings.get("recipe", "auto") == "auto" else f" --recipe {quote(settings['recipe'])}"
     weights = _part(settings, "encoder").get("weights")
     started = f" --weights {quote(str(weights))}" if weights else ""

@@ -28,9 +28,9 @@ READ_SECONDS = 0.5
 """Time after which no more files are read for that."""
 
 
-def work_of(fabric: Fabric, seconds: float | None, recipe: str = "auto") -> float:
+def work_of(fabric: Fabric, seconds: float | None, finely: bool = False) -> float:
     """Return the level of `RunSettings.work` that all processes do together in a time. All must call it."""
-    return fabric.broadcast(work_in(seconds, fabric.world_size * speed(fabric.device), recipe))
+    return fabric.broadcast(work_in(seconds, fabric.world_size * speed(fabric.device), finely))
 
 
 def measure_pace(

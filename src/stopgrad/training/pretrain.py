@@ -11,6 +11,7 @@ from typing import Any
 from torch import nn
 
 from stopgrad._utils.progress import display, phase
+from stopgrad.config.auto import AMPLE, ONE_CORE
 from stopgrad.config.machine import describe_device, resolve_device, resolve_precision, resolve_threads
 from stopgrad.config.parse import merge, read_yaml
 from stopgrad.config.schema import RunSettings, apply_changes, validate
@@ -103,7 +104,7 @@ def run(
     settings = settings.but(data=as_it_began(folder, settings.data))
     with freed_memory_kept(), peers(fabric), display(show_progress) as shown:
         if new:
-            settings, again = _for_work(settings, again, work_of(fabric, seconds, settings.recipe))
+            settings, again = _for_work(settings, again, work_of(fabric, seconds, not settings.has_start))
         if checkpoint is None and (show_progress or seconds is not None):  # the same on all processes
             planned = prepare(settings, fabric, seconds, again, module)
             settings = planned.settings
@@ -131,7 +132,7 @@ def plan(
     settings = complete(settings)
     fabric = launch(settings)
     with freed_memory_kept(), peers(fabric), display():
-        settings, again = _for_work(settings, again, work_of(fabric, seconds, settings.recipe))
+        settings, again = _for_work(settings, again, work_of(fabric, seconds, not settings.has_start))
         return prepare(settings, fabric, seconds, again, module)
 
 
@@ -141,7 +142,10 @@ def _for_work(
     """Choose the defaults for an amount of work, now and in ``again``, unless the user has named one."""
     if again is None or not work or settings.work is not None:
         return settings, again
-    return complete(again({"work": work})), lambda changes: again({"work": work, **changes})
+    chosen = again({"work": work})
+    if work < AMPLE and chosen.recipe != ONE_CORE:  # nothing else depends on so little
+        return settings, again
+    return complete(chosen), lambda changes: again({"work": work, **changes})
 
 
 def prepare(
@@ -180,6 +184,8 @@ def prepare(
             lighter = fabric.broadcast(planned.lighter_evaluation(seconds))
             planned = replace(planned, settings=complete(again(lighter)))
         changes = merge(lighter, fabric.broadcast(planned.fitted(seconds)))
+        if settings.recipe == ONE_CORE:  # the speed was measured for these, whatever the epochs are now
+            changes |= {"recipe": ONE_CORE, "encoder": {"name": settings.encoder.name}}
         fitted = complete(again(changes) if again else apply_changes(settings, changes))
         settings = fitted.but(data=fitted.data.but(opened=settings.data.opened))
         images = min(found.images, settings.data.limit or found.images)

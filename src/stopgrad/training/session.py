@@ -99,9 +99,10 @@ class Session:
         _freeze(learner.encoder, settings)
         views = settings.make_views()
         if views.size != settings.view_size and not takes_size(learner.encoder, views.size):
+            fix = "view_scale=1" if settings.view_scale < 1 else "views=moderate"
             raise UsageError(
                 f"views: they have {views.size} pixels, but {settings.encoder.name} takes only its view_size "
-                f"of {settings.view_size}; use other views, such as --set views=moderate"
+                f"of {settings.view_size}; add --set {fix}"
             )
         return cls(settings, fabric, dataset, facts, views, learner, embedder, start, module=module)
 

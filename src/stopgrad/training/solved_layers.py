@@ -16,6 +16,7 @@ from stopgrad.evaluation.measures import Embedder, materialise
 from stopgrad.evaluation.modes import last_linear
 from stopgrad.methods.method import Learner
 from stopgrad.methods.predictors.fixed_point import PairMoments, leading_axes
+from stopgrad.networks.convnets import WIDTHS, Convnet
 from stopgrad.networks.stages import has_linear
 
 log = logging.getLogger(__name__)
@@ -27,7 +28,11 @@ TEACHER_PAIRS = 16_384
 ADDED_PAIRS = 1536
 """Their number for the layer after the first stages of a ResNet, which has few inputs."""
 RANK, SPANNED = 640, 1500
-"""Wider inputs are reduced to `RANK` main components, those of `SPANNED` images and a view of each."""
+"""Wider inputs are reduced to `RANK` main components, those of `SPANNED` images and a view of each. A layer
+with more than `OUTPUTS` gets twice as many of both."""
+OUTPUTS = 512
+EMPHASISED = 256
+"""Number of images from which `Convnet.emphasis` is measured."""
 POWER = 1.0
 """See `Solution`."""
 
@@ -40,6 +45,8 @@ def sample_size(images: int, channels: int = 3, most: int = PAIRS) -> tuple[int,
 
 def pairs_for(encoder: str) -> int:
     """Return how many pairs are wanted for the last layer of an encoder, by its name."""
+    if encoder in WIDTHS:  # wider ones have more inputs, and more time
+        return PAIRS * max(1, WIDTHS[encoder][1] // 64)
     return ADDED_PAIRS if has_linear(encoder) else PAIRS
 
 
@@ -87,7 +94,7 @@ def solve_last_layer(
             plain = embedder.outputs(inputs, few)
             viewed = [embedder.view_outputs(inputs, few, views, number) for number in range(count)]
             if moments is None:
-                axes = _axes(plain, viewed[0], emphasis, generator)
+                axes = _axes(plain, viewed[0], emphasis, generator, 1 + (layer.out_features > OUTPUTS))
                 moments = PairMoments(axes.shape[1])
             reduced = plain @ axes
             for view in viewed:
@@ -111,8 +118,12 @@ def solve_encoder(learner: Learner, embedder: Embedder, train: Part, views: View
     The diagnosis reads these outputs, and a continued training needs them. They change only as far as they
     depend on directions that the solution drops.
     """
-    most = pairs_for(learner.encoder.settings.name)
-    outputs = solve_last_layer(learner.encoder, embedder, train, views, most=most)
+    body, most = learner.encoder.body, pairs_for(learner.encoder.settings.name)
+    emphasis = None
+    if isinstance(body, Convnet):
+        few = materialise(train, EMPHASISED, embedder.size)
+        emphasis = body.emphasis(embedder.outputs(_Inputs(learner.encoder, body.last), few))
+    outputs = solve_last_layer(learner.encoder, embedder, train, views, emphasis, most)
     if outputs is None or not isinstance(learner.projector, nn.Sequential):
         return
     before, after = (x.double() for x in outputs)
@@ -128,13 +139,15 @@ def solve_encoder(learner: Learner, embedder: Embedder, train: Part, views: View
         learner.projector[1].get_buffer("running_mean").sub_(shift)
 
 
-def _axes(plain: Tensor, viewed: Tensor, emphasis: Tensor | None, generator: torch.Generator) -> Tensor:
-    """Return the matrix (D, R) that scales inputs (N, D), and reduces them to at most `RANK`."""
+def _axes(
+    plain: Tensor, viewed: Tensor, emphasis: Tensor | None, generator: torch.Generator, times: int
+) -> Tensor:
+    """Return the matrix (D, R) that scales inputs (N, D), and reduces them to at most ``times`` `RANK`."""
     scale = torch.ones(plain.shape[1]) if emphasis is None else emphasis
-    if len(scale) <= RANK:
+    if len(scale) <= times * RANK:
         return scale.diag()
-    rows = torch.cat([plain[:SPANNED], viewed[:SPANNED]])
-    return scale[:, None] * leading_axes(rows.sub_(rows.mean(0)).mul_(scale), RANK, generator)
+    rows = torch.cat([plain[: times * SPANNED], viewed[: times * SPANNED]])
+    return scale[:, None] * leading_axes(rows.sub_(rows.mean(0)).mul_(scale), times * RANK, generator)
 
 
 def _closed_form(moments: PairMoments, width: int, generator: torch.Generator) -> Tensor:

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from stopgrad.config.auto import ONE_CORE, WIDER
+from stopgrad.config.auto import ONE_CORE
 from stopgrad.config.parse import merge
 from stopgrad.config.recipes import RECIPES
 from stopgrad.config.resolve import resolve
@@ -23,6 +23,8 @@ from stopgrad.lab.ledger.store import Record, TrialStore
 
 RECIPE, FIRST_RECIPE = ONE_CORE, "one-core-0.5"
 """Stored trials name a recipe without its values. So other values need a migration of the trials."""
+SET_UP = {"work": 0.0, "encoder": {"name": "convnet-128"}, "views": "moderate", "view_size": 32}
+"""What the recipe would otherwise choose by the machine and the images."""
 METHODS = ("byol", "simsiam", "directpred", "isoloss", "raft")
 RIVALS = ("sigreg",)
 """Later methods, which get as many seeds. The table of `FIRST_RECIPE` has none."""
@@ -42,7 +44,7 @@ POINTS, POINT_IMAGES = 8, 4096
 """Number of evaluations during a long run, for the picture, and of the images in each and in the rank."""
 CIFAR_IMAGES, MOST_EPOCHS = 60_000, 200
 """The recipe's epochs are for so many images. Other folders get other epochs, for the same work."""
-MINUTES = 45.0
+MINUTES = 10.0
 """Expected time of a long run on one core. It only orders the trials and weights the progress bar."""
 
 
@@ -62,7 +64,7 @@ def try_rate(changes: Mapping[str, Any], folder: Path | None = None) -> Result:
 
 
 def train_long(changes: Mapping[str, Any], folder: Path | None = None) -> Result:
-    """Run a training trial, and add its ``minutes`` of training and the series ``images``, those seen so far.
+    """Run a training trial. Add its ``minutes``, its ``features``, and the series of ``images`` seen so far.
 
     Unlike the seconds of a `Record`, the minutes include those before an interruption.
     """
@@ -73,9 +75,11 @@ def train_long(changes: Mapping[str, Any], folder: Path | None = None) -> Result
     batch = resolve(changes).batch_size
     with run_folder(folder) as kept:
         result = train(changes, kept)
-        minutes = minutes_of(Run(kept), batch)
+        more = {"minutes": minutes_of(Run(kept), batch)}
+        if (evaluated := Run(kept).evaluation) is not None:
+            more["features"] = evaluated.h.shape[1]
     images = [step * batch for step in result.series["step"]]
-    return Result(result.numbers | {"minutes": minutes}, result.series | {"images": images})
+    return Result(result.numbers | more, result.series | {"images": images})
 
 
 @dataclass(frozen=True)
@@ -121,7 +125,7 @@ class Comparison:
         if "method" in scale.changes:
             raise UsageError("--set method: the table has its own methods")
         is_first = scale.changes.get("recipe") == FIRST_RECIPE
-        recipe, more = (FIRST_RECIPE, {"precision": "fp32"}) if is_first else (RECIPE, {"work": WIDER})
+        recipe, more = (FIRST_RECIPE, {"precision": "fp32"}) if is_first else (RECIPE, SET_UP)
         own = {"recipe": recipe, "epochs": _epochs(recipe, scale.images), "threads": 1, **more}
         base = replace(scale, bases={RECIPE: own}, short=True, protocols={}).base(RECIPE)
         resolve({**base, "method": METHODS[0]})
@@ -192,7 +196,7 @@ class Comparison:
     def _short(self, method: str, rate: float) -> Job:
         epochs = max(1, round(self.base["epochs"] / SHORTER))
         warmup = resolve({**self.base, "method": method}).schedule.warmup_epochs
-        own = {
+        own: dict[str, Any] = {
             "method": method,
             "seed": SEARCH_SEED,
             "epochs": epochs,
@@ -200,6 +204,9 @@ class Comparison:
             "schedule": {"warmup_epochs": warmup * epochs / self.base["epochs"]},
             "evaluation": {"labelled": SEARCH_LABELS},
         }
+        if self.base["recipe"] != FIRST_RECIPE and (share := self.base["epochs"] / SHORTER) < 1:
+            most = self.base["data"].get("limit") or _count(self.images)
+            own["data"] = {"limit": min(most, max(SEARCH_LABELS, round(share * most)))}
         return self._job(f"{method}, learning rate {rate:g}", try_rate, own, MINUTES / SHORTER)
 
     def _long(self, method: str, rate: float, seed: int) -> Job:
@@ -222,5 +229,8 @@ class Comparison:
 
 def _epochs(recipe: str, images: str | None) -> int:
     """Return the epochs in which a run on these images (`Trial.images`) sees as many as one on CIFAR-10."""
-    count = CIFAR_IMAGES if images is None else int(images.split()[0])
-    return max(1, min(MOST_EPOCHS, round(RECIPES[recipe]["epochs"] * CIFAR_IMAGES / count)))
+    return max(1, min(MOST_EPOCHS, round(RECIPES[recipe]["epochs"] * CIFAR_IMAGES / _count(images))))
+
+
+def _count(images: str | None) -> int:
+    return CIFAR_IMAGES if images is None else int(images.split()[0])

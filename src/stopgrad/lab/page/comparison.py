@@ -22,8 +22,9 @@ NAMES = {
     UNTRAINED: "untrained",
 }
 COLOURS = traces.colours((*METHODS, *RIVALS)) | dict(zip(REFERENCES, (style.INK, style.GREY), strict=True))
-HEAD = ("method", "seeds", "rate", "kNN, %", "linear, %", "rank", "minutes")
+HEAD = ("method", "seeds", "rate", "features", "kNN, %", "linear, %", "rank", "minutes")
 MEASURES = {
+    "features": "features",
     "knn": "knn",
     "linear_probe": "linear_probe",
     "effective_rank": "h.effective_rank",
@@ -46,6 +47,7 @@ def cells(line: Line) -> tuple[str, ...]:
         NAMES[line.name],
         f"{len(line.records)} of {wanted}" if line.missing else str(wanted),
         "-" if line.rate is None else f"{line.rate:g}",
+        _mean(_values(line, "features")),
         _percent(_values(line, "knn_balanced") or _values(line, "knn")),
         _percent(_values(line, "linear_probe_balanced") or _values(line, "linear_probe")),
         _mean(_values(line, "effective_rank")),
