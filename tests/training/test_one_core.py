@@ -2,6 +2,8 @@
 
 import pytest
 import torch
+import yaml
+from PIL import Image
 
 import stopgrad as sg
 from stopgrad.config.auto import work_in
@@ -199,3 +201,18 @@ def test_a_stopped_run_ends_with_the_same_bits_and_a_solved_layer(
     same_state(*(RunFolder(tmp_path / name).checkpoint for name in ("whole", "stopped")))
     assert not before.body.last.bias.any()
     assert sg.load_encoder(tmp_path / "whole").body.last.bias.all()
+
+
+def test_chosen_views_and_epochs_do_not_keep_the_recipe_from_looking_at_the_images(tmp_path):
+    for number in range(12):
+        Image.new("RGB", (200, 200), (number, 0, 0)).save(tmp_path / f"{number}.png")
+    chosen = {"recipe": "one-core", "epochs": 5, "views": "mild", "view_size": 96}
+    chosen["data"] = {"name": str(tmp_path)}
+    assert resolve(chosen).data.image_size == 144
+    assert resolve(chosen | {"work": 0}).data.image_size is None  # nothing is left to choose
+
+
+@pytest.mark.parametrize("size", [32, 48])
+def test_the_file_of_a_run_on_unshrunk_images_gives_the_same_run(size):
+    own = settings_on(side=224, work=0.02, view_size=size, data={"image_size": None})
+    assert resolve(migrate_settings(yaml.safe_load(own.to_yaml()), "config.yaml")) == own

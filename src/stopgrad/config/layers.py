@@ -100,9 +100,8 @@ class Request:
     @property
     def needs_images(self) -> bool:
         """Whether a default depends on the images. None does in the `config.yaml` of a run."""
-        follows_them = (
-            self.recipe == auto.ONE_CORE and not {"epochs", "views", "view_size"} <= self.given.keys()
-        )
+        is_set_up = {"epochs", "views", "view_size", "work"} <= self.given.keys()
+        follows_them = self.recipe == auto.ONE_CORE and not is_set_up
         return (follows_them or self.recipe not in RECIPES) and not _complete(self.given)
 
     @property
@@ -283,10 +282,14 @@ def _of_one_core(request: Request) -> Nested:
     given, found = request.given, request.facts.images
     if found is not None and (limit := _positive(section(given, "data").get("limit"))):
         found = replace(found, images=min(found.images, limit))
+    size = _positive(given.get("view_size"))
     own = auto.one_core(
         found, _work(given), request.facts.arrangement, bool(request.changes.get("ignore")), _crop(request),
-        _positive(given.get("view_size")), _positive(given.get("epochs")),
+        size, _positive(given.get("epochs")),
     )  # fmt: skip
+    # the recipe's image size would blur larger views, and a run's config.yaml leaves out a size that is null
+    if found is None and (_complete(given) or (size or 0) > RECIPES[auto.ONE_CORE]["view_size"]):
+        own["data"] = {"image_size": None}
     if _name(given) not in (None, *WIDTHS, *SMALL):  # it has no layer to solve
         return merge(own, {"encoder": {"last_layer": "trained"}})
     return own
