@@ -14,10 +14,11 @@ from stopgrad.config.resolve import resolve
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.measures import materialise, view_quality
 from stopgrad.runs.loading import load_run
-from stopgrad.runs.processes import make_fabric
+from stopgrad.runs.processes import launch, make_fabric
 from stopgrad.stored.checkpoint import load_checkpoint
 from stopgrad.stored.run import Run, RunFolder
 from stopgrad.training import trainer
+from stopgrad.training.first_batch import check_first_batch
 from stopgrad.training.metrics_log import MetricsLog
 from stopgrad.training.pretrain import complete, run
 from stopgrad.training.session import Session
@@ -319,6 +320,19 @@ def test_a_preflight_stops_at_a_fault_and_changes_nothing_else(brief, tmp_path, 
     same_state(*(RunFolder(tmp_path / name).checkpoint for name in ("with", "without")))
     log = (tmp_path / "with" / "train.log").read_text()
     assert "frozen" not in log
+
+
+@pytest.mark.parametrize("method", ["isoloss", "sigreg", "simclr", "naive-l2-bn"])
+def test_a_preflight_accepts_losses_that_bypass_the_predictor_by_design(method, brief):
+    settings = complete(brief(method=method))
+    assert not any("target" in line for line in check_first_batch(Session.open(settings, launch(settings))))
+
+
+@pytest.mark.parametrize("method", ["simsiam-nosg", "simsiam-naive", "simsiam-mirror"])
+def test_a_preflight_refuses_a_target_with_a_gradient(method, brief):
+    settings = complete(brief(method=method))
+    with pytest.raises(UsageError, match="target-gradient"):
+        check_first_batch(Session.open(settings, launch(settings)))
 
 
 @pytest.mark.parametrize(("on_collapse", "views"), [("warn", 2), ("stop", 2), ("stop", 4)])

@@ -213,7 +213,8 @@ def _pass(
     if not loss.requires_grad:
         return [Finding("loss", "fault", "the loss has no gradient", "do not detach the online side")]
     loss.backward()
-    findings = [*_gradients(twin, slow), *_around(seen), *_overflow(widest)]
+    is_trained = any(w.requires_grad for n, w in twin.named_parameters() if n.startswith(f"{predictor}."))
+    findings = [*_gradients(twin, slow), *_around(seen, is_trained), *_overflow(widest)]
     return findings if update is None or not slow else findings + _moves(twin, slow, update)
 
 
@@ -254,9 +255,13 @@ def _predictor_inputs(twin: nn.Module, predictor: str | None) -> list[ViewTensor
     return views
 
 
-def _around(views: Sequence[ViewTensors]) -> list[Finding]:
-    """Check the stop-gradient where the target is the projection: no gradient may bypass the predictor."""
-    shares = [share for view in views if (share := view.around(predicted=True)) is not None]
+def _around(views: Sequence[ViewTensors], is_trained: bool) -> list[Finding]:
+    """Check the stop-gradient where the target is the projection: no gradient may bypass the predictor.
+
+    A loss may bypass it entirely, as IsoLoss does, unless the predictor ``is_trained``.
+    """
+    predicted = is_trained or any("through" in view.gradients for view in views)
+    shares = [share for view in views if (share := view.around(predicted)) is not None]
     if max(shares, default=0.0) <= AROUND:
         return []
     says = f"{max(shares):.0%} of the gradient at the projections did not come through the predictor"

@@ -25,7 +25,10 @@ def check_first_batch(session: Session) -> list[str]:
     batches.close()
     update = _follow if learner.target.follows else None
     optimizer = build_optimizer(session.settings.optimizer, learner)
-    findings = preflight(learner, views, optimizer, update=update)
+    # a loss over the whole batch needs no stop-gradient
+    method = learner.method
+    predictor = None if method.distance.of_batch and not method.stops_gradient else "predictor"
+    findings = preflight(learner, views, optimizer, predictor=predictor, update=update)
     lines = [f"{finding.check}: {finding.says}; {finding.fix}" for finding in findings]
     if findings and findings[0].level == "fault":
         raise UsageError(f"preflight: {lines[0]}")
