@@ -188,7 +188,7 @@ def test_a_run_of_release_0_5_keeps_its_recipe():
 
 
 def test_a_stopped_run_ends_with_the_same_bits_and_a_solved_layer(
-    tmp_path, unmeasured, same_state, monkeypatch
+    tmp_path, unmeasured, same_state, monkeypatch, capsys
 ):
     settings = resolve(FEW | {"method": "byol", "data": {"name": "digits", "limit": 12}})
     run(settings, tmp_path / "whole", show_progress=False)
@@ -197,10 +197,13 @@ def test_a_stopped_run_ends_with_the_same_bits_and_a_solved_layer(
         with pytest.raises(ZeroDivisionError):
             run(settings, tmp_path / "stopped", show_progress=False)
     before = sg.load_encoder(tmp_path / "stopped")
+    assert "only then is its last layer solved" in capsys.readouterr().err
     run(settings, tmp_path / "stopped", resume=True, show_progress=False)
     same_state(*(RunFolder(tmp_path / name).checkpoint for name in ("whole", "stopped")))
     assert not before.body.last.bias.any()
+    RunFolder(tmp_path / "whole").summary.write_text("{}")  # `unmeasured` leaves it out
     assert sg.load_encoder(tmp_path / "whole").body.last.bias.all()
+    assert "has not ended" not in capsys.readouterr().err
 
 
 def test_chosen_views_and_epochs_do_not_keep_the_recipe_from_looking_at_the_images(tmp_path):

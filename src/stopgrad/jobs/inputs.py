@@ -24,8 +24,7 @@ from stopgrad.labels.record.derived import with_present_labels
 from stopgrad.labels.record.record import Record
 from stopgrad.networks._given import template_of
 from stopgrad.runs.images import run_data, with_changes
-from stopgrad.runs.lineage import tell_newest
-from stopgrad.runs.loading import LoadedRun, load_run
+from stopgrad.runs.loading import LoadedRun, load_run, tell_if_outdone
 
 if TYPE_CHECKING:
     from stopgrad.runs.fabric import Fabric
@@ -125,7 +124,7 @@ class Inputs:
 
 def _load(run: Path, *arguments: Any) -> LoadedRun:
     loaded = load_run(run, *arguments)
-    tell_newest(run)
+    tell_if_outdone(loaded, run)
     return loaded
 
 

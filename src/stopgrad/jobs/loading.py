@@ -10,8 +10,7 @@ from stopgrad.exports import PretrainedEncoder, Transform, read_encoder
 from stopgrad.jobs.inputs import job
 from stopgrad.networks._given import refuse_unused, template_of
 from stopgrad.networks.adapted import set_precision
-from stopgrad.runs.lineage import tell_newest
-from stopgrad.runs.loading import load_run
+from stopgrad.runs.loading import load_run, tell_if_outdone
 from stopgrad.stored.exports import export_files
 from stopgrad.stored.private_paths import without_paths
 from stopgrad.stored.run import RunFolder
@@ -45,7 +44,7 @@ def load_encoder(path: str | Path, *, model: nn.Module | None = None) -> Pretrai
             f"{path}: no run and no exported encoder here; give the folder that you chose with --out"
         )
     loaded = load_run(path, "cpu", module=module)
-    tell_newest(path)
+    tell_if_outdone(loaded, path)
     encoder, facts = loaded.encoder, loaded.facts
     # the result may be pickled and shared
     encoder.settings = encoder.settings.but(weights=without_paths(encoder.settings.weights))

@@ -14,6 +14,8 @@ from torch import nn
 
 from stopgrad._utils.caller import state_kept
 from stopgrad._utils.files import write_text
+from stopgrad._utils.progress import warn
+from stopgrad._utils.shell import quote
 from stopgrad.config.adapt import AdaptSettings, stored_settings
 from stopgrad.config.flags import Precision
 from stopgrad.config.machine import frozen_precision, resolve_device
@@ -29,6 +31,7 @@ from stopgrad.networks._unset import unset_encoder
 from stopgrad.networks.adapted import set_precision
 from stopgrad.networks.encoders import Encoder, EncoderSettings
 from stopgrad.runs.build import DataFacts, adapted_embedder, build_embedder, build_learner
+from stopgrad.runs.lineage import tell_newest
 from stopgrad.runs.processes import make_fabric
 from stopgrad.runs.whereabouts import Whereabouts
 from stopgrad.stored.checkpoint import restore_weights
@@ -105,6 +108,19 @@ class LoadedRun:
         if layer == "h" or self.learner is None:
             return self.encoder
         return nn.Sequential(self.encoder, self.learner.projector)
+
+
+def tell_if_outdone(loaded: LoadedRun, path: Path) -> None:
+    """Say so if the user can get a better encoder: from a newer run, or from the end of this one."""
+    tell_newest(path)
+    settings, folder = loaded.settings, loaded.folder
+    is_solved_last = isinstance(settings, RunSettings) and settings.encoder.last_layer == "solved"
+    if is_solved_last and not folder.summary.is_file():
+        warn(
+            f"{folder.path}: its training has not ended, and only then is its last layer solved, which makes "
+            "the vectors better; if it was stopped, continue it: "
+            f"stopgrad pretrain --resume --out {quote(str(folder.path))}"
+        )
 
 
 @state_kept()
