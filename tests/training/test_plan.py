@@ -51,6 +51,31 @@ def plan(images=50_000, step=0.3, image=1e-3, spent=20.0, teacher=0.0, **changes
     return Plan(settings, images, 5000, 10**6, Pace(step, image, teacher), spent)
 
 
+def with_classes(classes):
+    few = plan(images=20_000, step=0.1)
+    return replace(few, classes=classes, pace=replace(few.pace, width=448))
+
+
+def test_the_linear_probes_of_many_classes_take_their_time_from_the_training():
+    few, many = with_classes(10), with_classes(121)
+    assert few.seconds == plan(images=20_000, step=0.1).seconds
+    assert many.seconds - few.seconds == pytest.approx(2 * 40, abs=1)
+    assert many.limit(600, 0).latest == pytest.approx(few.limit(600, 0).latest - many.probing)
+    fitted = replace(many, settings=many.settings.but(**many.fitted(600)))
+    assert TARGET * 600 - many.epoch < fitted.seconds <= TARGET * 600
+
+
+def test_very_many_classes_leave_time_to_train_and_make_no_limit_too_short():
+    few, many = with_classes(10), with_classes(5000)
+    assert 0.4 < many.fitted(600)["epochs"] / few.fitted(600)["epochs"] < 0.6
+    fitted = replace(many, settings=many.settings.but(**many.fitted(600)))
+    assert fitted.spent + fitted.first_look + fitted.training <= fitted.limit(600, 0).latest
+    shortest = next(
+        seconds for seconds in range(30, 200) if few.seconds - few.training + 5 < TARGET * seconds
+    )
+    assert many.fitted(shortest)["epochs"] >= 1
+
+
 def test_a_teacher_looks_at_every_image_once():
     alone = plan()
     taught = replace(alone, pace=replace(alone.pace, teacher=2e-3))

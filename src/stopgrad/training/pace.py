@@ -67,7 +67,8 @@ def _of_networks(session: Session) -> Pace:
     if (teaching := Teaching.of(session.learner)) is not None:
         teaching.features(session.embedder, part)
         teacher = time.perf_counter() - embedded
-    return Pace(step, (embedded - began) / len(part), teacher / len(part), modes=1 if same else 2)
+    image, width = (embedded - began) / len(part), learner.encoder.width
+    return Pace(step, image, teacher / len(part), modes=1 if same else 2, width=width)
 
 
 def _with_files(pace: Pace, files: Part, session: Session) -> Pace:

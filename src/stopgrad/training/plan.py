@@ -16,6 +16,7 @@ from stopgrad.data.augment.geometry import MIDDLE, RandomMiddleCrop
 from stopgrad.data.describe import describe, with_crop_notes
 from stopgrad.data.sources import Skipped
 from stopgrad.errors import UsageError
+from stopgrad.evaluation.probes import LABELS_A_CLASS
 from stopgrad.networks.patches import PATCHES
 from stopgrad.runs.time_limit import TARGET
 from stopgrad.training.solved_layers import TEACHER_PAIRS, pairs_for, sample_size
@@ -23,6 +24,10 @@ from stopgrad.training.teacher import LOOKED_AT
 
 REST, PROBES = 3.0, 5.0
 """Times per encoder that do not depend on the number of images: files and report, and linear probes."""
+FEW_CLASSES, CLASS = 10, 8e-4
+"""Number of classes that `PROBES` covers, and the time per encoder and feature for each further one."""
+PROBING = 0.5
+"""Largest share of its time that a training gives up for these. Beyond it, the run takes longer."""
 PAIR = 1.5e-8
 """Time to compare two vectors in the search for neighbours."""
 SHOWN = 5000
@@ -52,6 +57,7 @@ class Pace:
             features in training and in evaluation mode.
         load: time for each image to decode the files before the first step, into memory or the cache.
         read: time to decode an image that is kept in neither. ``step`` includes that of its batch.
+        width: number of the encoder's features.
     """
 
     step: float
@@ -60,6 +66,7 @@ class Pace:
     modes: int = 2
     load: float = 0.0
     read: float = 0.0
+    width: int = 0
 
 
 @dataclass(frozen=True)
@@ -117,6 +124,9 @@ class Plan:
     """Lines about the device."""
     test: int | None = None
     """How many of the held-out images are test images, if that is known."""
+    classes: int = 0
+    """Number of classes that the linear probes tell apart."""
+    most_probing: float = math.inf
 
     @property
     def steps(self) -> int:
@@ -215,6 +225,18 @@ class Plan:
         return self.labelled * (self.encoders * self.pace.image + self.pace.read)
 
     @property
+    def probing(self) -> float:
+        """Time that the linear probes need for more than `FEW_CLASSES`. Small classes take less."""
+        full_classes = min(self.classes, self.searched / LABELS_A_CLASS)
+        needed = self.encoders * max(0, full_classes - FEW_CLASSES) * self.pace.width * CLASS
+        return min(needed, self.most_probing)
+
+    def _within(self, seconds: float) -> "Plan":
+        """Return the plan with only as much `probing` as a training within ``seconds`` makes room for."""
+        room = TARGET * seconds - (self.seconds - self.training - self.probing)
+        return replace(self, most_probing=PROBING * max(0, room))
+
+    @property
     def rest(self) -> float:
         """Time after the last epoch that does not depend on the number of training images."""
         # on test images, the trained encoder is measured as in `look`, and the others in one mode
@@ -233,6 +255,7 @@ class Plan:
         )
         return (
             self.encoders * (REST + self.labelled * PROBES)
+            + self.probing
             + self.comparison
             + measured
             + held_out
@@ -258,7 +281,7 @@ class Plan:
 
     def limit(self, seconds: float, started: float) -> TimeLimit:
         """Return when the training has to end, if the whole command takes ``seconds`` from ``started`` on."""
-        after = self.look + self.evaluation  # the last epoch is evaluated too
+        after = self.look + self._within(seconds).evaluation  # the last epoch is evaluated too
         earliest, latest = (started + share * seconds - after for share in (TARGET, 1))
         return TimeLimit(earliest, latest)
 
@@ -266,7 +289,7 @@ class Plan:
         """Return the changes that make all evaluations fit into their share of ``seconds``, if any can."""
         changes: dict[str, Any] = {}
         for sizes in LIGHTER:
-            lighter = replace(self, settings=apply_changes(self.settings, changes), comparison=0.0)
+            lighter = replace(self, settings=apply_changes(self.settings, changes), comparison=0.0, classes=0)
             if 3 * lighter.look + lighter.evaluation <= EVALUATING * seconds:
                 break
             changes = {"evaluation": sizes}
@@ -278,6 +301,8 @@ class Plan:
         Raises:
             UsageError: if not even a short training fits.
         """
+        if self.probing and self.most_probing == math.inf:
+            return self._within(seconds).fitted(seconds)
         left = TARGET * seconds - self.spent - self.first_look
         exact = (left - self.asking - self.evaluation) / self.epoch
         # a shorter run uses fewer images instead, which saves time if a teacher has to see each of them
@@ -298,6 +323,8 @@ class Plan:
                 return {"epochs": epochs, "data": {"limit": min(int(images / batch) * batch, self.images)}}
         if self.comparison:  # it can do with a few images
             return replace(self, comparison=0.0).fitted(seconds)
+        if self.probing:  # a late end is better than none
+            return replace(self, classes=0).fitted(seconds)
         around = self.spent + self.first_look + self.look + self.rest
         minutes = math.ceil((around + self.pace.step + batch * look) / TARGET / 30) / 2
         raise UsageError(

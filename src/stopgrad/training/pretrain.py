@@ -172,6 +172,7 @@ def prepare(
         machine=describe_device(fabric.device, fabric.world_size),
         read=found.read,
         test=found.test,
+        classes=len(found.classes or ()),
         skipped=found.skipped,
     )
     if (published := published_start(settings)) is not None:
