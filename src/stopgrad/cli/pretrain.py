@@ -34,7 +34,7 @@ def pretrain(
         str | None,
         typer.Option(
             help="Architecture of the network. "
-            "One of auto, resnet-s, resnet-p, resnet-w, resnet-m, resnet18 and timm/NAME."
+            "One of auto, convnet-64, -128 and -256, resnet-s, -p, -w and -m, resnet18 and timm/NAME."
         ),
     ] = None,
     weights: Annotated[

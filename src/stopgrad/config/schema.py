@@ -112,7 +112,7 @@ class RunSettings(StoredSettings):
     recipe: str = "auto"
     """Which default settings to use. auto chooses them to fit the images and the starting weights. paper uses
     the settings the method was published with. Other recipes have names, such as continue or digits-smoke.
-    photographs is what auto chooses for your own images, but without the closed forms."""
+    For your own images, auto chooses one-core, or photographs with the closed forms added."""
     work: float | None = Field(None, ge=0)
     """The computing for which the defaults for your own images are chosen, in 10^15 operations. From 2 on,
     networks and images are larger. From 0.01 on, a CPU trains most images with the recipe one-core, whose
