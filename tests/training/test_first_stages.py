@@ -6,6 +6,7 @@ from PIL import Image
 
 import stopgrad as sg
 from stopgrad.config.finetune import settings_for
+from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import validate
 from stopgrad.data.augment import RandomResizedCrop
 from stopgrad.stored.run import Run
@@ -44,3 +45,9 @@ def test_the_first_stage_stays_the_second_learns_and_the_last_layer_is_solved(
     assert (tuned.encoder.name, tuned.encoder.resize.crop) == (settings.encoder.name, 0.7)
     assert settings.make_views().first[0].op == "random_middle_crop"
     assert tuned.make_views().first[0] == RandomResizedCrop(size=16, scale=(0.7, 1.0), flip=0)
+
+
+def test_fine_tuning_has_views_of_its_own_size_if_the_teacher_had_smaller_ones(tmp_path):
+    teacher = resolve({"recipe": "one-core", "ignore": "colour", "view_size": 48})
+    tuned = settings_for(teacher, tmp_path, (), teacher.data, 0.0, {"encoder": {"name": "resnet-s"}})
+    assert teacher.make_views().size < teacher.view_size < tuned.view_size == tuned.make_views().size

@@ -80,6 +80,8 @@ def settings_for(
     settings = validate(merge(merge(common, network), own))
     names = read_ignored(changes["ignore"]) if "ignore" in changes else set(ignored).difference(dropped)
     if "views" not in changes:
+        if not isinstance(settings.views, str):  # they have the teacher's size
+            settings = settings.but(views=settings.views.at_size(settings.view_size))
         # the images are loaded as the encoder frames them, and any --ignore replaces the run's symmetries
         views = keeping(
             settings.make_views().for_middles(), ("flip", "rotation") if "ignore" in changes else dropped
