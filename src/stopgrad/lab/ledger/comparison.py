@@ -219,7 +219,7 @@ class Comparison:
         """Its weights stay as they are drawn, but batch normalisation learns the statistics of the images."""
         still = {name: value for name, value in STILL.items() if name != "encoder"}
         own = merge({"method": "simsiam", "seed": 1, "evaluation": {"images": POINT_IMAGES}}, still)
-        return self._job(UNTRAINED, train_long, own, MINUTES / SHORTER)
+        return self._job(UNTRAINED, train_long, own, MINUTES / self.base["epochs"])
 
     def _job(self, name: str, function: Any, own: Mapping[str, Any], minutes: float) -> Job:
         changes = merge(self.base, own)
