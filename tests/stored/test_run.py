@@ -123,6 +123,15 @@ def test_luck_on_the_validation_images_seldom_replaces_the_start(true_gain, leas
     assert least <= chosen.count("trained") / len(chosen) <= most
 
 
+@pytest.mark.parametrize(("lead", "expected"), [(2, "trained"), (-2, "start")])
+def test_a_longer_training_is_not_discarded_for_a_small_lead(lead, expected):
+    labelled, rows = SimpleNamespace(val=SimpleNamespace(labels=(), groups=None)), torch.arange(500)
+    hits = {"trained": rows < 400 + lead, "start": rows >= 100}
+    probed = {name: SimpleNamespace(val_hits=lambda *_, own=own: own) for name, own in hits.items()}
+    assert results._best(probed, {}, "healthy", labelled, None, None) == "start"
+    assert results._best(probed, {}, "healthy", labelled, None, None, goes_on=True) == expected
+
+
 def test_a_folder_without_a_run_is_refused(tmp_path):
     with pytest.raises(UsageError, match="not a run folder"):
         Run(tmp_path)

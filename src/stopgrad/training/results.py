@@ -39,6 +39,7 @@ from stopgrad.evaluation.published import Prepared, compare_with_published, publ
 from stopgrad.evaluation.shares import ALONE
 from stopgrad.methods.method import Learner
 from stopgrad.methods.target_modules import TeacherTarget
+from stopgrad.networks.convnets import WIDTHS
 from stopgrad.runs.results import save_embedding, save_export, write_summary
 from stopgrad.runs.seen_labels import SeenLabels, has_seen_label, without_seen_labels
 from stopgrad.runs.time_limit import comparison_time
@@ -113,7 +114,8 @@ def evaluate_run(
         return {}
     run = Run(folder.path)
     ended = {"loss": loss, "diverged_at_step": diverged_at, **nodes}
-    exported = _best(probed, judged, run.diagnosis_with(ended).verdict, dataset, own, device)
+    goes_on = settings.encoder.name in WIDTHS  # such weights can only come from an earlier run
+    exported = _best(probed, judged, run.diagnosis_with(ended).verdict, dataset, own, device, goes_on)
     pictures = materialise(dataset.test, SHOWN, embedder.size)
     embedding = _embedding(learners[exported], probed[exported], replace(embedder, shares=ALONE), pictures)
     finite = bool(torch.isfinite(embedding.h).all())
@@ -202,13 +204,14 @@ def _embedding(learner: Learner, probed: Probed | None, embedder: Embedder, pict
 
 def _best(
     probed: Mapping[Candidate, Probed | None], qualities: Mapping[Candidate, Tensor], verdict: str,
-    dataset: Dataset, settings: EvaluationSettings, device: torch.device,
+    dataset: Dataset, settings: EvaluationSettings, device: torch.device, goes_on: bool = False,
 ) -> Candidate:  # fmt: skip
     """Choose the encoder to export: the trained one, unless an earlier one is better.
 
     The choice is made by kNN on validation images, without test images. A small lead can be luck, so the
-    start is kept unless the whole 95 % interval of the lead lies above 0. Without labels, the choice is made
-    by the quality (``qualities``, of validation images too), and a failed training is never chosen.
+    start is kept unless the whole 95 % interval of the lead lies above 0. A training that ``goes_on`` from an
+    earlier one is expected to gain a little, so any lead will do. Without labels, the choice is made by the
+    quality (``qualities``, of validation images too), and a failed training is never chosen.
     """
     known = {name: one for name, one in probed.items() if one is not None and name != "untrained"}
     if "start" not in probed:
@@ -220,7 +223,7 @@ def _best(
     with phase("Comparing with the start"):
         hits = {name: one.val_hits(dataset, settings, device) for name, one in known.items()}
     best = max(hits, key=lambda name: int(hits[name].sum()))  # the first one if several are equal
-    if "start" not in hits:
+    if goes_on or "start" not in hits:
         return best
     return best if _leads(hits["start"], hits[best], dataset.val.groups) else "start"
 
