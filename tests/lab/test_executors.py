@@ -2,6 +2,7 @@
 
 import os
 import sys
+import threading
 from concurrent.futures import Future
 from types import SimpleNamespace
 from unittest.mock import Mock
@@ -12,6 +13,7 @@ from stopgrad.lab.ledger.control import control, untrained
 from stopgrad.lab.ledger.executors import Processes, Ray, Worker
 from stopgrad.lab.ledger.runner import Job, usual_at_once
 from stopgrad.lab.ledger.schema import Trial
+from stopgrad.training.side_by_side import TwoThreads
 
 
 @pytest.mark.parametrize(("cluster", "gpus"), [({"CPU": 8.0, "GPU": 2.0}, 1), ({"CPU": 8.0}, 0)])
@@ -75,6 +77,20 @@ def test_each_trial_starts_on_the_gpu_with_the_fewest_trials(named, gpus, monkey
     assert os.environ["CUDA_VISIBLE_DEVICES"] == named
     on_gpu = Trial("exact", {"settings": {"device": "auto"}}, untrained)
     assert [usual_at_once([Job(trial, "", 1)]) for trial in (on_gpu, control(0))] == [2, 1]
+
+
+@pytest.mark.parametrize(("jobs", "threads"), [(1, 2), (2, 1)])
+def test_a_trial_takes_a_second_thread_only_if_a_core_is_left(jobs, threads, monkeypatch):
+    def submit(*_):
+        seen.update(TwoThreads().map(lambda _: threading.get_ident(), range(2)))
+        return Future()
+
+    monkeypatch.setattr("stopgrad.data.workers.parallel.processors", lambda: 2)
+    monkeypatch.setattr("stopgrad.lab.ledger.executors.visible_gpus", list)
+    monkeypatch.setattr(Worker, "_new", lambda _: SimpleNamespace(submit=submit))
+    seen = set()
+    Processes(jobs).submit(control(0))
+    assert len(seen) == threads
 
 
 @pytest.mark.ci

@@ -53,7 +53,7 @@ def test_matrices_take_steps_of_one_size_and_vectors_those_of_adamw():
 
 
 def test_two_threads_take_the_same_step(monkeypatch):
-    monkeypatch.setattr("stopgrad.training.side_by_side.processors", lambda: 2)
+    monkeypatch.setattr("stopgrad.training.side_by_side.own_processors", lambda: 2)
     torch.manual_seed(0)
     network = nn.Sequential(nn.Conv2d(4, 32, 3), nn.Conv2d(32, 48, 3), nn.Conv2d(48, 16, 1))
     twin = copy.deepcopy(network)

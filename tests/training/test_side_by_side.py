@@ -30,7 +30,7 @@ LABELS, INDICES = torch.arange(IMAGES) % 3, torch.arange(IMAGES)
 
 @pytest.fixture(autouse=True)
 def _two_cores(monkeypatch):
-    monkeypatch.setattr("stopgrad.training.side_by_side.processors", lambda: 2)
+    monkeypatch.setattr("stopgrad.training.side_by_side.own_processors", lambda: 2)
 
 
 def parts_side_by_side(method):
@@ -203,7 +203,7 @@ def test_the_twin_reads_the_buffers_that_closed_forms_move():
 
 @pytest.mark.parametrize("cores", [1, 2])
 def test_a_thread_for_each_view_if_there_is_a_core_for_it(cores, monkeypatch):
-    monkeypatch.setattr("stopgrad.training.side_by_side.processors", lambda: cores)
+    monkeypatch.setattr("stopgrad.training.side_by_side.own_processors", lambda: cores)
     seen = []
     TwoThreads().map(lambda x: seen.append((x, threading.current_thread())), (1, 2))
     where = dict(seen)

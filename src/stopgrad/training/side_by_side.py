@@ -17,7 +17,7 @@ from torch import Tensor, nn
 from torch.nn.modules.batchnorm import _BatchNorm
 
 from stopgrad.config.schema import RunSettings
-from stopgrad.data.workers.parallel import processors
+from stopgrad.data.workers.parallel import own_processors
 from stopgrad.methods.method import Branch, Learner, Method, Nodes
 from stopgrad.methods.target import Expectation
 from stopgrad.networks.encoders import CONVNETS, is_small
@@ -46,7 +46,8 @@ class TwoThreads:
     def __init__(self) -> None:
         # the number of threads for an operation is set separately in each calling thread
         self._pool = ThreadPoolExecutor(1, "first-view", torch.set_num_threads, (1,))
-        self._in_turn = processors() == 1  # two threads on one core push each other's data out of its cache
+        # two threads on one core push each other's data out of its cache
+        self._in_turn = own_processors() == 1
 
     def map(self, function: Callable[..., Any], *arguments: Iterable[Any]) -> list[Any]:
         """Like the built-in ``map``, for two items at once; the second runs in the caller's thread."""

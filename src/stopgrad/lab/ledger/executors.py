@@ -96,9 +96,10 @@ class Worker:
     def __init__(self, gpu: str | None = None, count: int = 1):
         self.gpu, self.pool = gpu, self._new()
         self._last: Future[Attempt] | None = None
-        self._environment = dict(_ENVIRONMENT)
-        if gpu is not None:  # as under torchrun, the workers divide the processors for reading images
-            self._environment |= {"CUDA_VISIBLE_DEVICES": gpu, "LOCAL_WORLD_SIZE": str(count)}
+        # as under torchrun, the workers divide the processors
+        self._environment = {**_ENVIRONMENT, "LOCAL_WORLD_SIZE": str(count)}
+        if gpu is not None:
+            self._environment["CUDA_VISIBLE_DEVICES"] = gpu
 
     @property
     def busy(self) -> bool:

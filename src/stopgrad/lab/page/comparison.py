@@ -36,7 +36,7 @@ MEASURES = {
 LEGEND = (
     "Accuracies are on test images, as the mean and standard deviation over the seeds. The rate is the "
     "learning rate, the rank is the effective rank of the embeddings, and the minutes are those of the first "
-    "seed's training, by the clock. A run uses a second core if one is free."
+    "seed's training, by the clock. A run uses a second core if there are two for each job."
 )
 
 
