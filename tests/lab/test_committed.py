@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from stopgrad.lab.ledger import runner
-from stopgrad.lab.ledger.comparison import Comparison
+from stopgrad.lab.ledger.comparison import FIRST_RECIPE, Comparison, try_rate
 from stopgrad.lab.ledger.rows import Row, read_row
-from stopgrad.lab.ledger.scale import SCALES
+from stopgrad.lab.ledger.scale import OWN_SPLIT_RULES, SCALES
 from stopgrad.lab.ledger.store import DEFAULT, TrialStore
 from stopgrad.lab.page import __main__ as command
 from stopgrad.lab.page import comparison as shown
@@ -80,10 +80,17 @@ def table_of(page):
     return [dict(zip(head, row, strict=True)) for row in rows]
 
 
+def test_the_table_of_the_first_recipe_is_still_whole(committed):
+    first = {"recipe": FIRST_RECIPE}
+    table = Comparison.on(replace(SCALES["photographs"], images=committed.images, changes=first))
+    assert [len(line.records) for line in table.lines(committed)] == [3, 3, 3, 3, 3, 1, 1, 1]
+
+
 @pytest.mark.parametrize("page", ["README.md", "docs/measurements/methods.md"])
 def test_the_table_of_methods_is_what_the_committed_store_gives(page, committed):
-    first = {"recipe": "one-core-0.5"}
-    table = Comparison.on(replace(SCALES["photographs"], images=committed.images, changes=first))
+    (images,) = committed.images_of(try_rate) - {committed.images}
+    own_splits = {"data": {"rules": OWN_SPLIT_RULES}}
+    table = Comparison.on(replace(SCALES["photographs"], images=images, changes=own_splits))
     stored = [dict(zip(shown.HEAD, shown.cells(line), strict=True)) for line in table.lines(committed)]
     printed = table_of(page)
     assert printed == [{column: row[column] for column in printed[0]} for row in stored]

@@ -12,7 +12,6 @@ from stopgrad.config.recipes import RECIPES
 from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import validate
 from stopgrad.data.augment import ColorJitter, Grayscale, RandomResizedCrop
-from stopgrad.data.views import preset
 from stopgrad.lab.ledger import comparison
 from stopgrad.lab.ledger.comparison import FIRST_RECIPE, METHODS, RECIPE, REFERENCES, RIVALS, Comparison
 from stopgrad.lab.ledger.scale import SCALES
@@ -84,17 +83,24 @@ def test_the_untrained_encoder_is_measured_on_as_many_images(store):
         assert getattr(untrained.evaluation, name) == getattr(trained.evaluation, name)
 
 
-def test_the_defaults_are_those_of_the_stored_trials(store):
+@pytest.mark.parametrize(
+    ("file", "changes", "rates"),
+    [
+        ("table_runs.yaml", {"data": {"rules": 5}}, [0.00333, 0.01, 0.0333]),
+        ("table_runs_0.5.yaml", {"recipe": FIRST_RECIPE}, [0.01, 0.03, 0.1]),
+    ],
+)
+def test_the_defaults_are_those_of_the_stored_trials(file, changes, rates, store):
     """A trial has only the names of its recipe, method and views, so it would be reused after a change."""
-    wrote = yaml.safe_load(Path(__file__).with_name("table_runs.yaml").read_text(encoding="utf-8"))
-    table = table_of(recipe=FIRST_RECIPE)
-    assert table.rates == [0.01, 0.03, 0.1]
+    wrote = yaml.safe_load(Path(__file__).with_name(file).read_text(encoding="utf-8"))
+    table = table_of(**changes)
+    assert table.rates == rates
     finish_search(table, store, lambda method: wrote[method]["optimizer"]["lr"])
     jobs = {job.name: job for job in table.long_runs(store).values()}
-    for method in (*METHODS, *REFERENCES):
+    for method in table.methods:
         today = resolve(changes_of(jobs[f"{method}, seed 1"]))
         assert today.model_dump() == validate(wrote["shared"] | wrote[method]).model_dump()
-    views = preset(today.views, today.view_size)
+    views = today.make_views()
     assert views.first == views.second
     assert views.first == (
         RandomResizedCrop(size=24, scale=(0.4, 1.0), flip=0.5),
