@@ -21,6 +21,7 @@ from stopgrad.report.answer import answer, next_steps
 from stopgrad.runs.loading import load_run
 from stopgrad.stored.run import Run, RunFolder
 from stopgrad.training.pretrain import run
+from stopgrad.training.results import _goes_on
 from stopgrad.training.trainer import Trainer
 
 pytestmark = pytest.mark.usefixtures("quick_probes", "unwatched")
@@ -247,3 +248,11 @@ def test_of_all_epochs_the_best_is_exported_and_each_is_shown_beside_the_start(
     for row in later:
         assert any(f"kNN {row['knn']:.3f} (start {start['knn']:.3f})" in line for line in shown)
     assert f"(start {start['quality']:.1f})" in shown[-1]
+
+
+def test_only_a_training_from_an_earlier_run_is_expected_to_gain_little(tiny, trained, tmp_path):
+    torch.save(torchvision.models.resnet18().state_dict(), tmp_path / "published.pt")
+    published = {"name": "resnet18", "weights": str(tmp_path / "published.pt")}
+    assert _goes_on(tiny(encoder={"weights": str(trained)}))
+    assert not _goes_on(tiny(encoder=published))
+    assert not _goes_on(tiny())

@@ -39,7 +39,6 @@ from stopgrad.evaluation.published import Prepared, compare_with_published, publ
 from stopgrad.evaluation.shares import ALONE
 from stopgrad.methods.method import Learner
 from stopgrad.methods.target_modules import TeacherTarget
-from stopgrad.networks.convnets import WIDTHS
 from stopgrad.runs.results import save_embedding, save_export, write_summary
 from stopgrad.runs.seen_labels import SeenLabels, has_seen_label, without_seen_labels
 from stopgrad.runs.time_limit import comparison_time
@@ -114,8 +113,8 @@ def evaluate_run(
         return {}
     run = Run(folder.path)
     ended = {"loss": loss, "diverged_at_step": diverged_at, **nodes}
-    goes_on = settings.encoder.name in WIDTHS  # such weights can only come from an earlier run
-    exported = _best(probed, judged, run.diagnosis_with(ended).verdict, dataset, own, device, goes_on)
+    verdict = run.diagnosis_with(ended).verdict
+    exported = _best(probed, judged, verdict, dataset, own, device, _goes_on(settings))
     pictures = materialise(dataset.test, SHOWN, embedder.size)
     embedding = _embedding(learners[exported], probed[exported], replace(embedder, shares=ALONE), pictures)
     finite = bool(torch.isfinite(embedding.h).all())
@@ -200,6 +199,11 @@ def _embedding(learner: Learner, probed: Probed | None, embedder: Embedder, pict
         if probed is None:
             return embedder.embed(learner, pictures)
         return embedder.project(learner, probed.test[fixed_permutation(len(probed.test))[: len(pictures)]])
+
+
+def _goes_on(settings: RunSettings) -> bool:
+    """Whether a training starts from an earlier run, which may have been moved since."""
+    return settings.encoder.weights is not None and published_start(settings) is None
 
 
 def _best(
