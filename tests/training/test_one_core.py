@@ -20,6 +20,7 @@ from stopgrad.runs.processes import launch
 from stopgrad.stored.run import RunFolder
 from stopgrad.training.muon import equalised_roughly
 from stopgrad.training.optimizer import build_optimizer
+from stopgrad.training.plan import Pace, Plan
 from stopgrad.training.pretrain import complete, run
 from stopgrad.training.session import Session
 from stopgrad.training.trainer import Trainer
@@ -134,6 +135,30 @@ def test_few_epochs_get_a_narrow_network_on_any_machine(epochs, name):
 def test_views_and_sizes_follow_the_images(side, seen, expected):
     own = settings_on(side=side, seen=seen, recipe="one-core")
     assert (own.views, own.view_size, own.make_views().size, own.encoder.resize.crop) == expected
+
+
+@pytest.mark.parametrize("work", [0.02, 0.3])
+@pytest.mark.parametrize(
+    ("side", "seen", "changes", "expected"),
+    [
+        (32, PHOTOS, {}, ("simclr-32", 40, 24, 32)),
+        (48, PHOTOS, {}, ("moderate", 48, 32, 48)),
+        (32, PHOTOS, {"view_size": 32}, ("simclr-32", 32, 24, 32)),
+        (32, PHOTOS, {"epochs": 4, "images": 10_000}, ("moderate", 32, 24, 32)),
+        (32, Arrangement(upright=False), {}, ("mild-turned", 32, 24, 32)),
+        (360, Arrangement(centred=True, empty_rim=True), {}, ("middle", 48, 32, 84)),
+    ],
+)
+def test_only_small_photographs_get_harder_views_in_a_longer_run(work, side, seen, changes, expected):
+    own = settings_on(side=side, seen=seen, recipe="one-core", work=work, **changes)
+    assert (own.views, own.view_size, own.make_views().size, own.data.image_size) == expected
+
+
+@pytest.mark.parametrize(("seen", "told"), [(PHOTOS, True), (Arrangement(upright=False), False)])
+@pytest.mark.parametrize("work", [0.01, 0.02])
+def test_the_plan_says_when_the_views_change_colours(work, seen, told):
+    plan = Plan(settings_on(seen=seen, recipe="one-core", work=work), 5000, 500, 10**6, Pace(0.3, 1e-3, 0), 0)
+    assert any("if colour matters" in line for line in plan.lines()) == told
 
 
 @pytest.mark.parametrize(

@@ -68,6 +68,9 @@ WIDER = {
     "convnet-256": Effort(0.3, 400_000),
 }
 """The networks of `ONE_CORE`, and the run from which each is used. One core has a work of 0.003 a minute."""
+HARDER, ENLARGED = "simclr-32", 40
+"""The views of small photographs for all but the first of these. Their crops are smaller and so show things
+larger, which whole images match at this size in pixels."""
 LEARN_ALONE = ("byol", "simsiam", "directpred", "isoloss", "raft", "sigreg")
 """Methods for which `ONE_CORE` can be the default."""
 ALONE = Effort(0.01, 30_000)
@@ -316,17 +319,21 @@ def one_core(
     name = [name for name, least in WIDER.items() if work >= least.work and shown >= least.images][-1]
     own: dict[str, Any] = {"encoder": {"name": name}}
     if found is not None:
-        seen, size = arrangement or Arrangement(), view_size or (48 if _side(found) >= 48 else 32)
+        seen = arrangement or Arrangement()
+        views = views_for(seen, ignores, upright="moderate")
+        is_small = _side(found) < 48
+        is_harder = is_small and views == "moderate" and WIDER[name].work > 0
+        size = view_size or (ENLARGED if is_harder else 32 if is_small else 48)
         epochs = epochs or round(min(200, max(1, max(SHOWN, WIDER[name].images) / found.images)))
         own |= {
             "data": {"image_size": min(_side(found), size * 3 // 2)},
-            "views": views_for(seen, ignores, upright="moderate"),
+            "views": HARDER if is_harder else views,
             "view_size": size,
             # the network shrinks a view to an eighth, and would lose the rim of other sizes
             "view_scale": int(0.75 * size / 8) * 8 / size if size >= 32 else 0.75,
             "evaluation": {"every": -(-epochs // 10), "images": 512, "labelled": 10_000},
         }
-        own = merge(own, _for_middles(found, seen, own["views"], size, crop))
+        own = merge(own, _for_middles(found, seen, views, size, crop))
     return own if epochs is None else {**own, "epochs": epochs, "schedule": {"warmup_epochs": epochs / 32}}
 
 

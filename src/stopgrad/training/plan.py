@@ -10,7 +10,7 @@ from datetime import datetime, timedelta
 from typing import Any
 
 from stopgrad._utils.progress import clock
-from stopgrad.config.auto import ONE_CORE
+from stopgrad.config.auto import HARDER, ONE_CORE
 from stopgrad.config.schema import RunSettings, apply_changes
 from stopgrad.data.augment.geometry import MIDDLE, RandomMiddleCrop
 from stopgrad.data.describe import describe, with_crop_notes
@@ -360,7 +360,8 @@ class Plan:
         yield from self._about_the_rim()
         if own.frozen_stages and not own.has_start:
             yield "the frozen stages keep their random weights; to train them, add --set frozen_stages=0"
-        if own.views in ("moderate", "reduced") and own.data.count == 3:
+        is_harder = (own.recipe, own.views) == (ONE_CORE, HARDER)
+        if (is_harder or own.views in ("moderate", "reduced")) and own.data.count == 3:
             yield "colour counts less than shape; if colour matters, add --set views=mild"
         if teacher is not None and teacher.name == PATCHES and teacher.solved and teacher.centre:
             yield f"the middle of images counts most; to change that, add --set {own.teacher_key}.centre=0"
