@@ -16,6 +16,7 @@ import time
 from functools import reduce
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import torch
 
@@ -25,10 +26,13 @@ from stopgrad.config.resolve import resolve
 from stopgrad.evaluation.knn import knn_accuracy
 from stopgrad.evaluation.linear import linear_probe
 from stopgrad.lab.ledger.training import Training
+from stopgrad.networks.convnets import CELLS, Convnet
 from stopgrad.runs.memory import freed_memory_kept
 
 NAME = "one_core_accuracy"
 LABELLED = 10_000
+LAST_BLOCK = "only the last block is read"
+"""The one side for which there is no setting."""
 BASE = {
     "recipe": "one-core", "method": "simsiam", "device": "cpu", "threads": 1,
     "schedule": {"warmup_epochs": 0.02}, "evaluation": {"labelled": LABELLED},
@@ -40,6 +44,7 @@ SIDES = {
     "views of 32 pixels": "view_scale=1",
     "a random first layer": "encoder.first_layer=random",
     "a trained last layer": "encoder.last_layer=trained",
+    LAST_BLOCK: "",
     "float32": "precision=fp32",
     "BYOL": "method=byol",
     "DirectPred": "method=directpred",
@@ -75,6 +80,13 @@ def score(training: Training) -> dict[str, float]:
     return {"knn": 100 * knn, "linear": 100 * linear, "width": fit.shape[1], "scored": len(labels)}
 
 
+def last_block(network: Convnet, cells: torch.Tensor) -> torch.Tensor:
+    """An `emphasis` that hides the other blocks from the solved layer."""
+    emphasis = torch.zeros(cells.shape[1])
+    emphasis[-network.widths[-1] * CELLS[-1] ** 2 :] = 1
+    return emphasis
+
+
 def measure(folder: Path, side: str, seconds: float) -> dict[str, Any]:
     """Train a side, and return its scores."""
     data = {"name": "folder", "dir": str(folder)}
@@ -82,7 +94,8 @@ def measure(folder: Path, side: str, seconds: float) -> dict[str, Any]:
     training = Training.start(resolve(changes))
     seen = train(training, seconds)
     began = time.process_time()
-    training.session.solve(training.learner)
+    with patch.object(Convnet, "emphasis", last_block if side == LAST_BLOCK else Convnet.emphasis):
+        training.session.solve(training.learner)
     return {"images": seen, "solving": time.process_time() - began, **score(training)}
 
 
