@@ -8,11 +8,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from stopgrad.config.optimizer import ScheduleSettings
+from stopgrad.lab.ledger.training import Training
 from stopgrad.stored.run import Run, RunFolder
 from stopgrad.training.length import Length
 from stopgrad.training.plan import Pace, Plan, TimeLimit
 from stopgrad.training.plateau import PATIENCE, Plateau
-from stopgrad.training.pretrain import run
+from stopgrad.training.pretrain import complete, run
 
 pytestmark = pytest.mark.usefixtures("in_one_thread")
 
@@ -114,6 +115,15 @@ def test_a_run_keeps_to_its_time_limit_and_resumes_to_the_same_bits(
     assert whole.steps[-1]["lr"] < 0.1 * whole.steps[0]["lr"]
     run(settings, tmp_path / "cut", resume=True, show_progress=False)
     same_state(whole.folder.checkpoint, RunFolder(tmp_path / "cut").checkpoint)
+
+
+@pytest.mark.parametrize(("step", "more"), [(1000, 108), (5000, 260), (9500, 16)])
+def test_without_time_left_a_run_goes_on_only_while_its_learning_rate_has_to_fall(step, more, brief):
+    """Of 10,000 steps. So a machine that slows down near the end does not make a long run late."""
+    settings = complete(brief(epochs=1000, batch_size=4, data={"limit": 40}, schedule={"warmup_epochs": 0}))
+    trainer = Training.start(settings).trainer
+    trainer.limit, trainer._began, trainer.state.step = TimeLimit(0, 0), (0.0, 0), step
+    assert trainer._last_step_in_time() == step + more
 
 
 def test_an_epoch_that_was_shortened_after_a_slow_start_grows_to_use_the_time(

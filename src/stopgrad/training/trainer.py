@@ -256,6 +256,10 @@ class Trainer:
         """The step of the planned run whose schedules belong to the current one."""
         return self.state.length.planned_step(self.state.step, self._planned_steps)
 
+    def _rate_factor(self) -> float:
+        """The current learning rate, as a share of its peak."""
+        return self.settings.schedule.factor(self._planned_step(), self._planned_steps, len(self.batches))
+
     def _adapt_length(self) -> None:
         """Change the number of steps if the quality has stopped rising, or to keep to the time limit."""
         plateau = self.state.plateau
@@ -279,8 +283,9 @@ class Trainer:
         now, step = time.monotonic(), self.state.step
         left = self.total - step
         fitting = self.limit.steps(now, left, (now - self._began[0]) / (step - self._began[1]))
-        # even if there is no time left, the learning rate needs some steps to fall
-        return step + self.fabric.broadcast(max(fitting, min(left, 10 + step // 10)))
+        # even if there is no time left, the learning rate needs some steps to fall, unless it is low already
+        falling = 10 + round(self._rate_factor() * (step // 10))
+        return step + self.fabric.broadcast(max(fitting, min(left, falling)))
 
     def end_at(self, last: int, why: str) -> None:
         """Change the number of steps of the whole run. The rest of its schedules is stretched to fit."""
@@ -292,7 +297,7 @@ class Trainer:
     def _step(self, batch: Batch) -> tuple[Nodes, float]:
         """One optimiser step over all accumulated parts of a batch."""
         state, settings = self.state, self.settings
-        factor = settings.schedule.factor(self._planned_step(), self._planned_steps, len(self.batches))
+        factor = self._rate_factor()
         lr = set_learning_rate(state.optimizer, factor)
         rows = self._gradients(batch)
         if settings.optimizer.clip is not None:
