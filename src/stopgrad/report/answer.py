@@ -409,15 +409,16 @@ def _other_method(run: Run, folder: str) -> list[Step]:
         return []
     if "stages=" in str(_part(settings, "encoder").get("name")):  # patches would undo its pretraining
         return []
-    others = OTHERS_ALONE if settings.get("recipe") == "one-core" else OTHERS
-    other = next(name for name in others if name != settings["method"])
+    is_alone = settings.get("recipe") == "one-core"
+    other = next(name for name in (OTHERS_ALONE if is_alone else OTHERS) if name != settings["method"])
     recipe = "" if settings.get("recipe", "auto") == "auto" else f" --recipe {quote(settings['recipe'])}"
     weights = _part(settings, "encoder").get("weights")
     started = f" --weights {quote(str(weights))}" if weights else ""
+    work = f" --set work={settings['work']}" if is_alone and "work" in settings else ""  # it chose the views
     command = (
         f"stopgrad pretrain{images}{_reading(run)} --method {other}{recipe} --epochs {settings['epochs']} "
         f"--model {quote(str(_part(settings, 'encoder').get('name')))}{started} "
-        f"--set view_size={settings['view_size']} --out {quote(f'{folder}-{other}')}"
+        f"--set view_size={settings['view_size']}{work} --out {quote(f'{folder}-{other}')}"
     )
     return [Step("Try another method: which one is best depends on the images.", command)]
 
