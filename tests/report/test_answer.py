@@ -98,11 +98,11 @@ def test_more_epochs_come_after_another_method_unless_accuracy_still_rose(last, 
     assert (longer < other) == (last > 0.5)
 
 
-def test_another_method_gets_the_work_that_chose_the_views_of_one_core(tmp_path):
+def test_another_method_keeps_the_views_of_one_core(tmp_path):
     run_of(tmp_path, knn=0.5, learned=learned(True, 0.1))
-    (tmp_path / "config.yaml").write_text(resolve({"recipe": "one-core", "work": 0.02}).to_yaml())
+    (tmp_path / "config.yaml").write_text(resolve({"recipe": "one-core", "views": "mild"}).to_yaml())
     (other,) = (step for step in next_steps(Run(tmp_path)) if "--method" in step.command)
-    assert "work=0.02" in shlex.split(other.command)
+    assert "views=mild" in shlex.split(other.command)
 
 
 def test_without_labels_it_is_said_how_to_know_more(tmp_path):

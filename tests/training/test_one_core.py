@@ -137,14 +137,21 @@ def test_views_and_sizes_follow_the_images(side, seen, expected):
     assert (own.views, own.view_size, own.make_views().size, own.encoder.resize.crop) == expected
 
 
+HARDER = ("simclr-32", 40, 24, 32)
+
+
 @pytest.mark.parametrize("work", [0.02, 0.3])
 @pytest.mark.parametrize(
     ("side", "seen", "changes", "expected"),
     [
-        (32, PHOTOS, {}, ("simclr-32", 40, 24, 32)),
+        (32, PHOTOS, {}, HARDER),
         (48, PHOTOS, {}, ("moderate", 48, 32, 48)),
         (32, PHOTOS, {"view_size": 32}, ("simclr-32", 32, 24, 32)),
         (32, PHOTOS, {"epochs": 4, "images": 10_000}, ("moderate", 32, 24, 32)),
+        (32, PHOTOS, {"epochs": 1, "images": 9000, "encoder": {"name": "convnet-128"}}, HARDER),
+        (32, PHOTOS, {"encoder": {"name": "convnet-64"}}, ("moderate", 32, 24, 32)),
+        (32, PHOTOS, {"views": "mild"}, ("mild", 32, 24, 32)),
+        (32, PHOTOS, {"epochs": 2, "views": "simclr-32", "view_size": 40}, HARDER),
         (32, Arrangement(upright=False), {}, ("mild-turned", 32, 24, 32)),
         (360, Arrangement(centred=True, empty_rim=True), {}, ("middle", 48, 32, 84)),
     ],
@@ -237,7 +244,8 @@ def test_chosen_views_and_epochs_do_not_keep_the_recipe_from_looking_at_the_imag
     chosen = {"recipe": "one-core", "epochs": 5, "views": "mild", "view_size": 96}
     chosen["data"] = {"name": str(tmp_path)}
     assert resolve(chosen).data.image_size == 144
-    assert resolve(chosen | {"work": 0}).data.image_size is None  # nothing is left to choose
+    assert resolve(chosen | {"work": 0}).data.image_size == 144
+    assert resolve(chosen | {"work": 0, "view_scale": 0.75}).data.image_size is None  # all is chosen
 
 
 @pytest.mark.parametrize("size", [32, 48])

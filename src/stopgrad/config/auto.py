@@ -310,19 +310,23 @@ def one_core(
     crop: float | None = None,
     view_size: int | None = None,
     epochs: int | None = None,
+    network: str | None = None,
+    own_views: object = None,
 ) -> dict[str, Any]:
     """Return what the recipe `ONE_CORE` changes for the images and the work.
 
-    A wider network needs a while to catch up with a narrow one. See `first_stages` for the arguments.
+    A wider network needs a while to catch up with a narrow one. ``network`` and ``own_views`` are the user's
+    choices, if any. See `first_stages` for the other arguments.
     """
     shown = epochs * found.images if epochs and found else math.inf
-    name = [name for name, least in WIDER.items() if work >= least.work and shown >= least.images][-1]
+    fitting = [name for name, least in WIDER.items() if work >= least.work and shown >= least.images]
+    name = network if network in WIDER else fitting[-1]
     own: dict[str, Any] = {"encoder": {"name": name}}
     if found is not None:
         seen = arrangement or Arrangement()
         views = views_for(seen, ignores, upright="moderate")
         is_small = _side(found) < 48
-        is_harder = is_small and views == "moderate" and WIDER[name].work > 0
+        is_harder = is_small and views == "moderate" and WIDER[name].work > 0 and own_views in (None, HARDER)
         size = view_size or (ENLARGED if is_harder else 32 if is_small else 48)
         epochs = epochs or round(min(200, max(1, max(SHOWN, WIDER[name].images) / found.images)))
         own |= {

@@ -100,7 +100,7 @@ class Request:
     @property
     def needs_images(self) -> bool:
         """Whether a default depends on the images. None does in the `config.yaml` of a run."""
-        is_set_up = {"epochs", "views", "view_size", "work"} <= self.given.keys()
+        is_set_up = {"epochs", "views", "view_size", "view_scale", "work"} <= self.given.keys()
         follows_them = self.recipe == auto.ONE_CORE and not is_set_up
         return (follows_them or self.recipe not in RECIPES) and not _complete(self.given)
 
@@ -285,7 +285,7 @@ def _of_one_core(request: Request) -> Nested:
     size = _positive(given.get("view_size"))
     own = auto.one_core(
         found, _work(given), request.facts.arrangement, bool(request.changes.get("ignore")), _crop(request),
-        size, _positive(given.get("epochs")),
+        size, _positive(given.get("epochs")), _name(given), given.get("views"),
     )  # fmt: skip
     # the recipe's image size would blur larger views, and a run's config.yaml leaves out a size that is null
     if found is None and (_complete(given) or (size or 0) > RECIPES[auto.ONE_CORE]["view_size"]):

@@ -414,11 +414,12 @@ def _other_method(run: Run, folder: str) -> list[Step]:
     recipe = "" if settings.get("recipe", "auto") == "auto" else f" --recipe {quote(settings['recipe'])}"
     weights = _part(settings, "encoder").get("weights")
     started = f" --weights {quote(str(weights))}" if weights else ""
-    work = f" --set work={settings['work']}" if is_alone and "work" in settings else ""  # it chose the views
+    named = settings.get("views")
+    views = f" --set views={quote(named)}" if is_alone and isinstance(named, str) else ""
     command = (
         f"stopgrad pretrain{images}{_reading(run)} --method {other}{recipe} --epochs {settings['epochs']} "
         f"--model {quote(str(_part(settings, 'encoder').get('name')))}{started} "
-        f"--set view_size={settings['view_size']}{work} --out {quote(f'{folder}-{other}')}"
+        f"--set view_size={settings['view_size']}{views} --out {quote(f'{folder}-{other}')}"
     )
     return [Step("Try another method: which one is best depends on the images.", command)]
 
