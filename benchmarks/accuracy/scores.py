@@ -43,9 +43,9 @@ def accuracies(encode: Callable[[Tensor], Tensor], photos: Photographs, size: in
     labels = photos.train.labels
     assert labels is not None
     chosen = [few_labels(labels, 20, seed) for seed in range(3)]
-    linear, *few = (
+    full, linear, *few = (
         linear_probe(bank[rows], labels[rows], queries, photos.test.labels).accuracy
-        for rows in (fixed_permutation(len(bank))[:10_000], *chosen)
+        for rows in (slice(None), fixed_permutation(len(bank))[:10_000], *chosen)
     )
     bank, queries = functional.normalize(bank), functional.normalize(queries)
     mean, (covariance, _) = bank.mean(0), ledoit_wolf(bank.numpy())
@@ -59,7 +59,7 @@ def accuracies(encode: Callable[[Tensor], Tensor], photos: Photographs, size: in
             ("even", (queries - mean) @ spread, (bank - mean) @ spread),
         )
     }
-    return {**neighbours, "linear": linear, "few": sum(few) / len(few)}
+    return {**neighbours, "full": full, "linear": linear, "few": sum(few) / len(few)}
 
 
 def accuracies_of(encoder: PretrainedEncoder, photos: Photographs) -> dict[str, float]:

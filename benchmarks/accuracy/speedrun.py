@@ -93,7 +93,8 @@ class Found:
         knn: the accuracy of its neighbours on the test images.
         even: the same after the common part of all vectors is taken away, and their directions are made more
             equal, as docs/guides/vectors.md does it under "Better neighbours".
-        linear: the accuracy of a linear classifier on the test images, fitted with 10,000 labels.
+        full: the accuracy of a linear classifier on the test images, fitted with all labels.
+        linear: the same with 10,000 labels.
         few: the same with 20 labels a class, the mean over three choices of them.
         trained: the share of the time that went into training; None where nothing else was counted.
     """
@@ -102,6 +103,7 @@ class Found:
     took: float
     knn: float
     even: float
+    full: float
     linear: float
     few: float
     trained: float | None = None
@@ -292,7 +294,8 @@ in %: mean and standard deviation over seeds.
 - kNN: how many test images show the class that most of their neighbours among the training images show.
 - even: the same after the common part of all vectors is taken away, and their directions are made more equal
   ("Better neighbours" in docs/guides/vectors.md).
-- linear: the accuracy of a linear classifier on the vectors, fitted with 10,000 labels.
+- full: the accuracy of a linear classifier on the vectors, fitted with all labels, where it was measured.
+- linear: the same with 10,000 labels.
 - few: the same with 20 labels a class.
 - not training: seconds for start, evaluation and report. speedrun.json has the time of each run.
 
@@ -308,12 +311,12 @@ Machines:
 
 def _table(results: Results) -> str:
     """What was measured in one place: a row for each side and time."""
-    measures = [_cells(results, name) for name in ("knn", "even", "linear", "few")]
-    lines = [["side", "minutes", "runs", "kNN", "even", "linear", "few", "not training"]]
+    measures = [_cells(results, name) for name in ("knn", "even", "full", "linear", "few")]
+    lines = [["side", "minutes", "runs", "kNN", "even", "full", "linear", "few", "not training"]]
     for side, asked in sorted(measures[0], key=lambda key: (list(SIDES).index(key[0]), key[1])):
         runs = [row for row in results.values() if (row["side"], row["asked"]) == (side, asked)]
         around = [f"{60 * row['took'] * (1 - row['trained']):.0f}" for row in runs if row["trained"]]
-        cells = [_cell(measure[side, asked]) for measure in measures]
+        cells = [_cell(measure[side, asked]) if (side, asked) in measure else "" for measure in measures]
         lines.append([side, f"{asked:g}", str(len(runs)), *cells, ", ".join(around)])
     return markdown(lines)
 
@@ -347,7 +350,7 @@ def draw(results: Results) -> None:
 def _cells(results: Results, name: str) -> dict[tuple[str, float], list[float]]:
     """The accuracies of a name in %, by side and time."""
     cells: dict[tuple[str, float], list[float]] = {}
-    for row in results.values():
+    for row in (row for row in results.values() if name in row):
         cells.setdefault((row["side"], row["asked"]), []).append(100 * row[name])
     return cells
 
