@@ -244,8 +244,8 @@ def test_chosen_views_and_epochs_do_not_keep_the_recipe_from_looking_at_the_imag
     chosen = {"recipe": "one-core", "epochs": 5, "views": "mild", "view_size": 96}
     chosen["data"] = {"name": str(tmp_path)}
     assert resolve(chosen).data.image_size == 144
-    assert resolve(chosen | {"work": 0}).data.image_size == 144
-    assert resolve(chosen | {"work": 0, "view_scale": 0.75}).data.image_size is None  # all is chosen
+    assert resolve(chosen | {"work": 0.02}).data.image_size == 144
+    assert resolve(chosen | {"work": 0}).data.image_size is None  # nothing is left to choose
 
 
 @pytest.mark.parametrize("size", [32, 48])

@@ -100,7 +100,8 @@ class Request:
     @property
     def needs_images(self) -> bool:
         """Whether a default depends on the images. None does in the `config.yaml` of a run."""
-        is_set_up = {"epochs", "views", "view_size", "view_scale", "work"} <= self.given.keys()
+        # as in the table of methods, whose stored trials are found without their images
+        is_set_up = {"epochs", "views", "view_size"} <= self.given.keys() and self.given.get("work") == 0
         follows_them = self.recipe == auto.ONE_CORE and not is_set_up
         return (follows_them or self.recipe not in RECIPES) and not _complete(self.given)
 

@@ -23,9 +23,7 @@ from stopgrad.lab.ledger.store import Record, TrialStore
 
 RECIPE, FIRST_RECIPE = ONE_CORE, "one-core-0.5"
 """Stored trials name a recipe without its values. So other values need a migration of the trials."""
-SET_UP = {
-    "work": 0.0, "encoder": {"name": "convnet-128"}, "views": "moderate", "view_size": 32, "view_scale": 0.75,
-}  # fmt: skip
+SET_UP = {"work": 0.0, "encoder": {"name": "convnet-128"}, "views": "moderate", "view_size": 32}
 """What the recipe would otherwise choose by the machine and the images."""
 METHODS = ("byol", "simsiam", "directpred", "isoloss", "raft")
 RIVALS = ("sigreg",)
