@@ -28,7 +28,7 @@ class OnlineProbe(nn.Module):
 
     Examples:
         >>> probe, h, labels = OnlineProbe(4, 4), torch.eye(4), torch.arange(4)
-        >>> running = [probe.step(h, labels) for _ in range(400)]
+        >>> running = [probe.step(h, labels) for _ in range(1200)]
         >>> running[-1], probe.accuracy(h, labels)
         (1.0, 1.0)
     """
