@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 import torch
+from safetensors import safe_open
 from safetensors.torch import load_file, save
 from torch import Tensor, nn
 
@@ -40,6 +41,8 @@ class Start:
     doubts: tuple[str, ...] = ()
     """Warnings of what may keep the weights from giving the features that they were trained for."""
     choose_bands: bool = False
+    of_run: bool = False
+    """Whether an earlier run of this package has trained them."""
 
     def put_into(self, learner: Learner) -> None:
         """Load these weights into a learner. A projector with other shapes keeps its own weights."""
@@ -48,22 +51,24 @@ class Start:
             learner.projector.load_state_dict(self.projector)
 
 
-def save_start(learner: Learner, file: Path) -> None:
-    """Save the weights of encoder and projector for `saved_start`."""
+def save_start(learner: Learner, file: Path, of_run: bool = False) -> None:
+    """Save the weights of encoder and projector for `saved_start`. For ``of_run``, see `Start`."""
     weights = {
         f"{name}.{key}": w.detach().cpu().clone(memory_format=torch.contiguous_format)
         for name in ("encoder", "projector")
         for key, w in getattr(learner, name).state_dict().items()
     }
     with whole_file(file) as temporary:
-        temporary.write_bytes(save(weights))
+        temporary.write_bytes(save(weights, {"origin": "run"} if of_run else None))
 
 
 def saved_start(file: Path) -> Start:
     """Load the weights that `save_start` saved."""
     weights = load_file(file)
+    with safe_open(file, "pt") as opened:
+        of_run = (opened.metadata() or {}).get("origin") == "run"
     says = f"the starting weights are in {file}"
-    return Start(str(file), _part(weights, "encoder.body"), _part(weights, "projector"), says)
+    return Start(str(file), _part(weights, "encoder.body"), _part(weights, "projector"), says, of_run=of_run)
 
 
 def read_start(settings: RunSettings, module: nn.Module | None = None) -> Start | None:
@@ -122,7 +127,7 @@ def read_into(encoder: Encoder, source: str, drop_registers: bool = False) -> St
     says, doubts = fill_checked(source, encoder, weights, choose)
     if dropped:
         doubts += (f"{source}: its registers are left out, which changes its features (see drop_registers)",)
-    return Start(source, weights, projector, says, doubts, choose)
+    return Start(source, weights, projector, says, doubts, choose, of_run=checkpoint is not None)
 
 
 def check_weights(settings: RunSettings, module: nn.Module | None = None) -> None:

@@ -21,7 +21,6 @@ from stopgrad.report.answer import answer, next_steps
 from stopgrad.runs.loading import load_run
 from stopgrad.stored.run import Run, RunFolder
 from stopgrad.training.pretrain import run
-from stopgrad.training.results import _goes_on
 from stopgrad.training.trainer import Trainer
 
 pytestmark = pytest.mark.usefixtures("quick_probes", "unwatched")
@@ -250,9 +249,19 @@ def test_of_all_epochs_the_best_is_exported_and_each_is_shown_beside_the_start(
     assert f"(start {start['quality']:.1f})" in shown[-1]
 
 
-def test_only_a_training_from_an_earlier_run_is_expected_to_gain_little(tiny, trained, tmp_path):
-    torch.save(torchvision.models.resnet18().state_dict(), tmp_path / "published.pt")
-    published = {"name": "resnet18", "weights": str(tmp_path / "published.pt")}
-    assert _goes_on(tiny(encoder={"weights": str(trained)}))
-    assert not _goes_on(tiny(encoder=published))
-    assert not _goes_on(tiny())
+@pytest.mark.parametrize("of_run", [True, False])
+def test_only_a_training_from_an_earlier_run_is_expected_to_gain_little_wherever_that_is_now(
+    of_run, tiny, trained, tmp_path, monkeypatch
+):
+    source, told = tmp_path / "source", []
+    shutil.copytree(trained, source)
+    if not of_run:
+        torch.save(load_encoder(trained).body.state_dict(), source / "published.pt")
+    settings = tiny(epochs=1, encoder={"weights": str(source if of_run else source / "published.pt")})
+    monkeypatch.setattr(
+        "stopgrad.training.finish.evaluate_run", lambda *_, **own: told.append(own["goes_on"])
+    )
+    run(settings, tmp_path / "run", show_progress=False)
+    shutil.rmtree(source)
+    run(settings, tmp_path / "run", resume=True, show_progress=False)
+    assert told == [of_run, of_run]

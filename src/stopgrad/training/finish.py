@@ -30,5 +30,5 @@ def finish(session: Session, folder: RunFolder, **training: Any) -> dict[str, An
         return evaluate_run(
             {"trained": session.evaluated(), **others}, teacher, session.embedder, session.dataset,
             session.views, session.settings, folder, seen_labels=session.seen_labels, module=session.module,
-            **training,
+            goes_on=session.start is not None and session.start.of_run, **training,
         )  # fmt: skip

@@ -74,6 +74,7 @@ def evaluate_run(
     comparison: float = comparison_time(None),
     seen_labels: Sequence[SeenLabels] = (),
     module: nn.Module | None = None,
+    goes_on: bool = False,
 ) -> dict[str, Any]:
     """Measure a trained learner on the test part, write all result files, and return the summary.
 
@@ -92,6 +93,7 @@ def evaluate_run(
         comparison: seconds for the comparison with the frozen network.
         seen_labels: the labels that the starting weights or the teacher have learned.
         module: the user's own network, if the encoder is one.
+        goes_on: whether the starting weights are those of an earlier run.
     """
     own, device = settings.evaluation, embedder.device
     bare: Candidate = "untrained" if "untrained" in learners else "start"
@@ -114,7 +116,7 @@ def evaluate_run(
     run = Run(folder.path)
     ended = {"loss": loss, "diverged_at_step": diverged_at, **nodes}
     verdict = run.diagnosis_with(ended).verdict
-    exported = _best(probed, judged, verdict, dataset, own, device, _goes_on(settings))
+    exported = _best(probed, judged, verdict, dataset, own, device, goes_on)
     pictures = materialise(dataset.test, SHOWN, embedder.size)
     embedding = _embedding(learners[exported], probed[exported], replace(embedder, shares=ALONE), pictures)
     finite = bool(torch.isfinite(embedding.h).all())
@@ -199,11 +201,6 @@ def _embedding(learner: Learner, probed: Probed | None, embedder: Embedder, pict
         if probed is None:
             return embedder.embed(learner, pictures)
         return embedder.project(learner, probed.test[fixed_permutation(len(probed.test))[: len(pictures)]])
-
-
-def _goes_on(settings: RunSettings) -> bool:
-    """Whether a training starts from an earlier run, which may have been moved since."""
-    return settings.encoder.weights is not None and published_start(settings) is None
 
 
 def _best(

@@ -160,7 +160,8 @@ def _prepare_teacher(session: Session, fresh: bool) -> str:
 def _open_folder(session: Session, folder: RunFolder, fresh: bool, note: str) -> None:
     folder.path.mkdir(parents=True, exist_ok=True)
     if session.start is not None and fresh:
-        save_start(session.learner, folder.start)  # the original file is not needed any more
+        # the original file is not needed any more
+        save_start(session.learner, folder.start, session.start.of_run)
     elif fresh and session.settings.encoder.name.startswith(MODULE):
         save_start(session.as_before(None), folder.start)  # a resumed run may get a module with other weights
     store_splits(folder, session.dataset, session.settings.data)
