@@ -105,6 +105,18 @@ def test_another_method_keeps_the_views_of_one_core(tmp_path):
     assert "views=mild" in shlex.split(other.command)
 
 
+def test_another_method_sees_the_same_images_or_is_not_suggested(tmp_path):
+    run_of(tmp_path, knn=0.5, learned=learned(True, 0.1))
+
+    def suggested(**changes):
+        (tmp_path / "config.yaml").write_text(resolve({"recipe": "one-core", **changes}).to_yaml())
+        return [step.command for step in next_steps(Run(tmp_path)) if "--method" in step.command]
+
+    (command,) = suggested(encoder={"resize": {"fit": "pad"}}, data={"limit": 640})
+    assert " --fit pad --set data.limit=640 " in command
+    assert not suggested(ignore=["rotation"])
+
+
 def test_without_labels_it_is_said_how_to_know_more(tmp_path):
     run = run_of(tmp_path, knn=None, untrained={"knn": None}, learned={"better": None, "interval": None})
     said = answer(run)

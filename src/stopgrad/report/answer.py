@@ -415,11 +415,17 @@ def _other_method(run: Run, folder: str) -> list[Step]:
     weights = _part(settings, "encoder").get("weights")
     started = f" --weights {quote(str(weights))}" if weights else ""
     named = settings.get("views")
-    views = f" --set views={quote(named)}" if is_alone and isinstance(named, str) else ""
+    if is_alone and not isinstance(named, str):  # as after --ignore; they are too long for a command
+        return []
+    kept = f" --set views={quote(str(named))}" if is_alone else ""
+    if (fit := _part(_part(settings, "encoder"), "resize").get("fit", "crop")) != "crop":
+        kept += f" --fit {quote(str(fit))}"
+    if limit := _part(settings, "data").get("limit"):
+        kept += f" --set {quote(f'data.limit={limit}')}"
     command = (
         f"stopgrad pretrain{images}{_reading(run)} --method {other}{recipe} --epochs {settings['epochs']} "
         f"--model {quote(str(_part(settings, 'encoder').get('name')))}{started} "
-        f"--set view_size={settings['view_size']}{views} --out {quote(f'{folder}-{other}')}"
+        f"--set view_size={settings['view_size']}{kept} --out {quote(f'{folder}-{other}')}"
     )
     return [Step("Try another method: which one is best depends on the images.", command)]
 
