@@ -96,8 +96,8 @@ def test_a_machine_that_becomes_slower_or_faster_takes_the_requested_time(first,
 
 @pytest.mark.parametrize(
     ("epochs", "images", "cut", "rows"),
-    [(6, 32, 15, [0, 1, 2, 2.25]), (1, 168, 19, [0, 0.5])],
-    ids=["after an epoch of 8 steps", "within the only epoch of 42 steps"],
+    [(6, 32, 15, [0, 1, 2, 2.25]), (1, 168, 19, [0, 0.5]), (2, 168, 19, [0, 0.5])],
+    ids=["after an epoch of 8 steps", "within the only epoch of 42 steps", "within the first of two"],
 )
 def test_a_run_keeps_to_its_time_limit_and_resumes_to_the_same_bits(
     epochs, images, cut, rows, brief, tmp_path, monkeypatch, quick, unplanned, same_state, copied_at
@@ -126,10 +126,29 @@ def test_without_time_left_a_run_goes_on_only_while_its_learning_rate_has_to_fal
     assert trainer._last_step_in_time() == step + more
 
 
+def test_a_constant_learning_rate_needs_no_time_to_fall(brief):
+    settings = complete(brief(epochs=1000, batch_size=4, data={"limit": 40}, schedule={"name": "constant"}))
+    trainer = Training.start(settings).trainer
+    trainer.limit, trainer._began, trainer.state.step = TimeLimit(0, 0), (0.0, 0), 5000
+    assert trainer._last_step_in_time() == 5010
+
+
+@pytest.mark.parametrize(("seconds", "last"), [(1e6, 40), (1e-3, 27)])
+def test_a_time_limit_shortens_a_resumed_run_but_never_lengthens_it(
+    seconds, last, brief, tmp_path, unmeasured, unplanned, copied_at
+):
+    few = {"data": {"limit": 32}, "batch_size": 4, "schedule": {"warmup_epochs": 0}}
+    settings = brief(method="byol", epochs=5, **few)
+    with copied_at(tmp_path / "whole", {8: tmp_path / "cut"}):
+        run(settings, tmp_path / "whole", show_progress=False)
+    run(settings, tmp_path / "cut", resume=True, show_progress=False, seconds=seconds)
+    assert Run(tmp_path / "cut").epochs[-1]["step"] == last
+
+
 def test_an_epoch_that_was_shortened_after_a_slow_start_grows_to_use_the_time(
     brief, tmp_path, monkeypatch, unmeasured, unplanned
 ):
-    fitting = iter([10, 8, 4])  # the steps that fit after 5, 10 and 16
+    fitting = iter([10, 8, 3, 4])  # the steps that fit after 5, 10, 15 and 16
     monkeypatch.setattr("stopgrad.training.trainer.LOG_EVERY", 5)
     monkeypatch.setattr(TimeLimit, "steps", lambda *_: next(fitting))
     settings = brief(method="byol", epochs=1, batch_size=4, data={"limit": 64})

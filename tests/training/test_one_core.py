@@ -21,7 +21,7 @@ from stopgrad.stored.run import RunFolder
 from stopgrad.training.muon import equalised_roughly
 from stopgrad.training.optimizer import build_optimizer
 from stopgrad.training.plan import Pace, Plan
-from stopgrad.training.pretrain import complete, run
+from stopgrad.training.pretrain import complete, prepare, run
 from stopgrad.training.session import Session
 from stopgrad.training.trainer import Trainer
 
@@ -252,3 +252,39 @@ def test_chosen_views_and_epochs_do_not_keep_the_recipe_from_looking_at_the_imag
 def test_the_file_of_a_run_on_unshrunk_images_gives_the_same_run(size):
     own = settings_on(side=224, work=0.02, view_size=size, data={"image_size": None})
     assert resolve(migrate_settings(yaml.safe_load(own.to_yaml()), "config.yaml")) == own
+
+
+@pytest.mark.parametrize("work", [0, 0.3])
+@pytest.mark.parametrize("seen", [PHOTOS, Arrangement(handed=True)])
+def test_a_network_of_the_recipe_brings_the_recipe_along(work, seen):
+    own = settings_on(seen=seen, work=work, encoder={"name": "convnet-256"})
+    assert (own.recipe, own.encoder.name, own.encoder.last_layer) == ("one-core", "convnet-256", "solved")
+
+
+@pytest.mark.parametrize(
+    ("rate", "given", "tried"),
+    [
+        (200, {}, [256]),
+        (50, {}, [256, 128]),  # which sees enough images for the wider one, and stays
+        (3, {}, [256, 128, 64]),
+        (3, {"encoder": {"name": "convnet-256"}}, [256]),
+    ],
+)
+def test_a_network_that_would_see_too_few_images_in_the_time_gives_way(rate, given, tried, monkeypatch):
+    """``rate`` is the images a second of the widest network. Half the width is three times as fast."""
+    measured = []
+
+    def measure(settings, *_):
+        measured.append(int(settings.encoder.name.removeprefix("convnet-")))
+        step = settings.batch_size / (rate * {256: 1, 128: 3, 64: 9}[measured[-1]])
+        return Plan(settings, 50_000, 500, 10**6, Pace(step, 1e-4), 0)
+
+    def again(changes):
+        return settings_on(**merge({"work": 0.3, **given}, changes))
+
+    monkeypatch.setattr("stopgrad.training.pretrain._measured", measure)
+    settings = complete(again({}))
+    planned = prepare(settings, launch(settings), 3600, again)
+    assert measured == tried
+    assert (planned.settings.recipe, planned.settings.encoder.name) == ("one-core", f"convnet-{tried[-1]}")
+    assert 0.8 * 3600 < planned.seconds < 3600

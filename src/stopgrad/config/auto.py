@@ -341,6 +341,17 @@ def one_core(
     return own if epochs is None else {**own, "epochs": epochs, "schedule": {"warmup_epochs": epochs / 32}}
 
 
+def narrower(network: str, suited: str) -> str | None:
+    """Return the next narrower one of `WIDER`, if ``network`` is wider than the one ``suited`` to its epochs.
+
+    The work tells only roughly how many images a network sees: their size and bfloat16 matter too.
+    """
+    names = list(WIDER)
+    if network not in WIDER or suited not in names[: names.index(network)]:
+        return None
+    return names[names.index(network) - 1]
+
+
 def first_stages(
     found: Survey,
     work: float,

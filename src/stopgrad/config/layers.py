@@ -84,15 +84,18 @@ class Request:
 
     @property
     def may_learn_alone(self) -> bool:
-        """Whether the recipe `auto.ONE_CORE` may be the default: the user has chosen none of its parts."""
+        """Whether the recipe `auto.ONE_CORE` may be the default: the user has chosen no part of another."""
         given, encoder = self.given, section(self.given, "encoder")
         is_open = given.get("recipe", "auto") == "auto" and not given.keys() & {"teacher", *KINDS}
-        is_new = self.recipe == auto.PHOTOGRAPHS and encoder.keys() <= {"resize"}
+        allowed = {"resize", "name"} if _name(given) in auto.WIDER else {"resize"}
+        is_new = self.recipe == auto.PHOTOGRAPHS and encoder.keys() <= allowed
         return is_open and is_new and self.method in auto.LEARN_ALONE
 
     def _learns_alone(self) -> bool:
         if not self.may_learn_alone or (found := self.facts.images) is None:
             return False
+        if _name(self.given) in auto.WIDER:  # only this recipe solves their last layer
+            return True
         checked = layered(replace(self, facts=replace(self.facts, images=None)))
         chosen = {key: getattr(checked, key) for key in ("epochs", "view_size") if key in self.given}
         return auto.learns_alone(self.facts, _work(self.given), checked.data.but(**found.decided), **chosen)

@@ -89,7 +89,7 @@ def pretrain(
         epochs: number of passes over all images.
         time: time limit for everything, including evaluation and report: "90s", "20m", "2h" or a number of
             seconds. The number of epochs is chosen to fit, and changes if the machine becomes slower or
-            faster. A resumed run keeps its number of epochs.
+            faster. A resumed run keeps its number of epochs, unless the rest does not fit into this time.
         batch_size: images per training step.
         lr: the learning rate, used exactly as given.
         seed: random seed; another number gives another run.

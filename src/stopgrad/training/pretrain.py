@@ -11,7 +11,7 @@ from typing import Any
 from torch import nn
 
 from stopgrad._utils.progress import display, phase
-from stopgrad.config.auto import AMPLE, ONE_CORE
+from stopgrad.config.auto import AMPLE, ONE_CORE, narrower
 from stopgrad.config.machine import describe_device, resolve_device, resolve_precision, resolve_threads
 from stopgrad.config.parse import merge, read_yaml
 from stopgrad.config.schema import RunSettings, apply_changes, validate
@@ -73,8 +73,8 @@ def run(
         resume: continue the run in ``out`` from its last checkpoint, with the same result as without a stop.
         show_progress: whether to show the plan and the progress on stderr.
         check: whether to look for problems with a first batch before training.
-        seconds: time limit for a new run, from now to its end. The number of epochs is chosen to fit, and
-            changes if the machine becomes slower or faster.
+        seconds: time limit, from now to the end. The number of epochs is chosen to fit, and changes if the
+            machine becomes slower or faster. A resumed run can only become shorter.
         again: creates the settings with the epochs that fit ``seconds``. By default, only these are changed.
         module: the user's own network, if the settings name one; see `template_of`.
 
@@ -111,6 +111,9 @@ def run(
             limit = None if seconds is None else planned.limit(seconds, shown.started)
             for line in planned.lines() if shown.visible else ():
                 shown.note(line)
+        elif seconds is not None:
+            limit = _measured(settings, fabric, seconds, module).limit(seconds, shown.started)
+            limit = replace(limit, earliest=shown.started)
         if start is not None and shown.visible:
             shown.note(start.says)
         for line in start.doubts if start is not None and fabric.is_global_zero else ():
@@ -160,6 +163,32 @@ def prepare(
     Raises:
         UsageError: if ``seconds`` is too short for any training.
     """
+    planned = _measured(settings, fabric, seconds, module)
+    if seconds is None:
+        return planned
+    lighter: dict[str, Any] = {}
+    if settings.has_start and again is not None:
+        lighter = fabric.broadcast(planned.lighter_evaluation(seconds))
+        planned = replace(planned, settings=complete(again(lighter)))
+    changes = merge(lighter, fabric.broadcast(planned.fitted(seconds)))
+
+    def changed(more: Mapping[str, Any]) -> RunSettings:
+        own = complete(again(more) if again else apply_changes(settings, more))
+        return own.but(data=own.data.but(opened=settings.data.opened))
+
+    if settings.recipe == ONE_CORE:
+        changes |= {"recipe": ONE_CORE}
+        if (name := narrower(settings.encoder.name, changed(changes).encoder.name)) is not None:
+            smaller = changed({"recipe": ONE_CORE, "encoder": {"name": name}})
+            return prepare(smaller, fabric, seconds, again, module)
+        changes |= {"encoder": {"name": settings.encoder.name}}  # the speed was measured for this one
+    fitted = changed(changes)
+    images = min(planned.images, fitted.data.limit or planned.images)
+    return replace(planned, settings=fitted, images=images, timed=True)
+
+
+def _measured(settings: RunSettings, fabric: Fabric, seconds: float | None, module: nn.Module | None) -> Plan:
+    """Return the plan of these settings as they are, at the speed of this machine."""
     with phase("Measuring the speed of this machine", kept=False):
         with fabric.rank_zero_first():  # it may have to download
             found = survey(settings.data)
@@ -179,18 +208,6 @@ def prepare(
         each = pace.image * (1 + (published.size / settings.view_size) ** 2) + 2 * pace.read
         images = min(2 * MOST, found.held_out + planned.labelled * found.images)
         planned = replace(planned, comparison=min(_comparison_time(seconds), each * images))
-    if seconds is not None:
-        lighter: dict[str, Any] = {}
-        if settings.has_start and again is not None:
-            lighter = fabric.broadcast(planned.lighter_evaluation(seconds))
-            planned = replace(planned, settings=complete(again(lighter)))
-        changes = merge(lighter, fabric.broadcast(planned.fitted(seconds)))
-        if settings.recipe == ONE_CORE:  # the speed was measured for these, whatever the epochs are now
-            changes |= {"recipe": ONE_CORE, "encoder": {"name": settings.encoder.name}}
-        fitted = complete(again(changes) if again else apply_changes(settings, changes))
-        settings = fitted.but(data=fitted.data.but(opened=settings.data.opened))
-        images = min(found.images, settings.data.limit or found.images)
-        planned = replace(planned, settings=settings, images=images, timed=True)
     return planned
 
 

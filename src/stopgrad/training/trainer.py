@@ -156,7 +156,7 @@ class Trainer:
                 due = time.perf_counter() - saved_at > 60 * self.settings.checkpoint_minutes
                 ended = self.epoch_ended
                 if not ended and self.state.step % LOG_EVERY == 0:
-                    self._adapt_last_epoch()
+                    self._adapt_within_epoch()
                 if ended:
                     self.end_epoch()
                 elif checks and self._anybody(asked or due):
@@ -271,10 +271,13 @@ class Trainer:
         else:
             self.end_at(self._last_step_in_time(), "to keep to the time limit")
 
-    def _adapt_last_epoch(self) -> None:
-        """Keep to the time limit within the last epoch, which is the only one of a short run."""
-        if self.total <= math.ceil(self.epoch) * len(self.batches) and not self.state.plateau.ending:
-            self.end_at(self._last_step_in_time(), "to keep to the time limit")
+    def _adapt_within_epoch(self) -> None:
+        """Keep to the time limit, if this epoch is the last one or there is no time for another."""
+        if self.state.plateau.ending:
+            return
+        last = self._last_step_in_time()
+        if min(last, self.total) <= math.ceil(self.epoch) * len(self.batches):
+            self.end_at(last, "to keep to the time limit")
 
     def _last_step_in_time(self) -> int:
         """Return the length of the run in steps that fits the time limit. It is the same on all ranks."""
@@ -284,7 +287,8 @@ class Trainer:
         left = self.total - step
         fitting = self.limit.steps(now, left, (now - self._began[0]) / (step - self._began[1]))
         # even if there is no time left, the learning rate needs some steps to fall, unless it is low already
-        falling = 10 + round(self._rate_factor() * (step // 10))
+        decays = self.settings.schedule.name != "constant"
+        falling = 10 + decays * round(self._rate_factor() * (step // 10))
         return step + self.fabric.broadcast(max(fitting, min(left, falling)))
 
     def end_at(self, last: int, why: str) -> None:
