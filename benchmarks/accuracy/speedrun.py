@@ -9,6 +9,7 @@ training images, by one piece of code for all sides:
 
 - ``stopgrad, default``: the command with ``--time``. Its clock runs from the start of Python to its end,
   evaluation and report included. It has not seen the folder before.
+- ``stopgrad, convnet-256``: the same with the network that the default takes for runs of hours.
 - ``stopgrad``: the same with ``--model resnet-p``, which learns from the patch teacher and by IsoLoss.
 - ``stopgrad, wide``: the same with ``--model resnet-w``.
 - ``stopgrad, teacher``: ``stopgrad``, but no gradient of IsoLoss reaches the encoder.
@@ -267,6 +268,7 @@ _SIMCLR = (
 )  # fmt: skip
 SIDES: dict[str, Side] = {
     "stopgrad, default": command(),
+    "stopgrad, convnet-256": command("--model=convnet-256"),
     "stopgrad": command("--model=resnet-p"),
     "stopgrad, wide": command("--model=resnet-w"),
     "stopgrad, teacher": command("--set=teacher.alone=0.9999"),
