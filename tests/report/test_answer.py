@@ -115,6 +115,14 @@ def test_another_method_sees_the_same_images_or_is_not_suggested(tmp_path):
     (command,) = suggested(encoder={"resize": {"fit": "pad"}}, data={"limit": 640})
     assert " --fit pad --set data.limit=640 " in command
     assert not suggested(ignore=["rotation"])
+    assert not suggested(recipe="auto", ignore=["rotation"])
+
+
+def test_another_method_gets_the_epochs_that_a_shortened_run_had(tmp_path):
+    run_of(tmp_path, knn=0.5, learned=learned(True, 0.1), epochs=5.2)
+    (tmp_path / "config.yaml").write_text(resolve({"recipe": "one-core", "epochs": 24}).to_yaml())
+    (command,) = [step.command for step in next_steps(Run(tmp_path)) if "--method" in step.command]
+    assert " --epochs 5 " in command
 
 
 def test_without_labels_it_is_said_how_to_know_more(tmp_path):

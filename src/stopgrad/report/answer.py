@@ -415,15 +415,16 @@ def _other_method(run: Run, folder: str) -> list[Step]:
     weights = _part(settings, "encoder").get("weights")
     started = f" --weights {quote(str(weights))}" if weights else ""
     named = settings.get("views")
-    if is_alone and not isinstance(named, str):  # as after --ignore; they are too long for a command
+    if named is not None and not isinstance(named, str):  # as after --ignore; they are too long for a command
         return []
     kept = f" --set views={quote(str(named))}" if is_alone else ""
     if (fit := _part(_part(settings, "encoder"), "resize").get("fit", "crop")) != "crop":
         kept += f" --fit {quote(str(fit))}"
     if limit := _part(settings, "data").get("limit"):
         kept += f" --set {quote(f'data.limit={limit}')}"
+    epochs = max(1, round(run.summary.get("epochs") or settings["epochs"]))  # a run's length can change
     command = (
-        f"stopgrad pretrain{images}{_reading(run)} --method {other}{recipe} --epochs {settings['epochs']} "
+        f"stopgrad pretrain{images}{_reading(run)} --method {other}{recipe} --epochs {epochs} "
         f"--model {quote(str(_part(settings, 'encoder').get('name')))}{started} "
         f"--set view_size={settings['view_size']}{kept} --out {quote(f'{folder}-{other}')}"
     )
