@@ -7,6 +7,7 @@ import torch
 from hypothesis import given
 from hypothesis import strategies as st
 
+import stopgrad as sg
 from stopgrad.config.optimizer import ScheduleSettings
 from stopgrad.lab.ledger.training import Training
 from stopgrad.stored.run import Run, RunFolder
@@ -133,16 +134,41 @@ def test_a_constant_learning_rate_needs_no_time_to_fall(brief):
     assert trainer._last_step_in_time() == 5010
 
 
-@pytest.mark.parametrize(("seconds", "last"), [(1e6, 40), (1e-3, 27)])
+@pytest.mark.parametrize(("seconds", "last"), [(1e6, 64), (1e-3, 44)])
 def test_a_time_limit_shortens_a_resumed_run_but_never_lengthens_it(
     seconds, last, brief, tmp_path, unmeasured, unplanned, copied_at
 ):
     few = {"data": {"limit": 32}, "batch_size": 4, "schedule": {"warmup_epochs": 0}}
-    settings = brief(method="byol", epochs=5, **few)
+    settings = brief(method="byol", epochs=8, **few)
     with copied_at(tmp_path / "whole", {8: tmp_path / "cut"}):
         run(settings, tmp_path / "whole", show_progress=False)
     run(settings, tmp_path / "cut", resume=True, show_progress=False, seconds=seconds)
     assert Run(tmp_path / "cut").epochs[-1]["step"] == last
+
+
+def test_the_plan_of_a_resumed_run_keeps_its_epochs(brief, tmp_path, unmeasured, copied_at, monkeypatch):
+    monkeypatch.setattr("stopgrad.training.pretrain.measure_pace", lambda *_: (Pace(0.01, 1e-4), 1000))
+    settings = brief(method="byol", epochs=2, batch_size=4, data={"limit": 32})
+    with copied_at(tmp_path / "whole", {8: tmp_path / "cut"}):
+        run(settings, tmp_path / "whole", show_progress=False)
+    assert sg.pretrain(out=tmp_path / "cut", resume=True, time="1h", plan=True, quiet=True)["epochs"] == 2
+
+
+def test_a_slow_start_costs_a_resumed_run_no_steps(brief, monkeypatch):
+    settings = complete(brief(epochs=100, batch_size=4, data={"limit": 40}))
+    trainer = Training.start(settings).trainer
+    trainer.limit, trainer.longest, trainer._began = TimeLimit(950, 1000), 1000, (0.0, 99)
+
+    def length_at(step, now):
+        trainer.state.step = step
+        with monkeypatch.context() as patch:
+            patch.setattr("stopgrad.training.trainer.time.monotonic", lambda: now)
+            trainer._adapt_length()
+        return trainer.total
+
+    assert length_at(100, 100.0) == 1000  # one step says nothing of the speed
+    assert length_at(119, 100.0) == 299
+    assert length_at(219, 101.0) == 1000
 
 
 def test_an_epoch_that_was_shortened_after_a_slow_start_grows_to_use_the_time(

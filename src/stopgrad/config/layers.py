@@ -94,7 +94,7 @@ class Request:
     def _learns_alone(self) -> bool:
         if not self.may_learn_alone or (found := self.facts.images) is None:
             return False
-        if _name(self.given) in auto.WIDER:  # only this recipe solves their last layer
+        if _name(self.given) in auto.WIDER:  # they were made for this recipe
             return True
         checked = layered(replace(self, facts=replace(self.facts, images=None)))
         chosen = {key: getattr(checked, key) for key in ("epochs", "view_size") if key in self.given}

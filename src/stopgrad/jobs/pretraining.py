@@ -162,6 +162,8 @@ def pretrain(
         if plan:
             if not (resume and RunFolder(Path(str(out))).config.exists()):  # else the run has their copy
                 check_weights(complete, module)
+            if resume and RunFolder(Path(str(out))).checkpoint.exists():  # its epochs are chosen
+                seconds = None
             return PlanSummary(training.plan(complete, seconds, again, module).to_dict())
         folder = RunFolder(
             Path(out)

@@ -113,7 +113,6 @@ def run(
                 shown.note(line)
         elif seconds is not None:
             limit = _measured(settings, fabric, seconds, module).limit(seconds, shown.started)
-            limit = replace(limit, earliest=shown.started)
         if start is not None and shown.visible:
             shown.note(start.says)
         for line in start.doubts if start is not None and fabric.is_global_zero else ():
@@ -225,9 +224,10 @@ def _run(
     comparison: float,
 ) -> dict[str, Any]:
     warnings = check_first_batch(session) if check else []
+    is_resumed = checkpoint is not None
     while True:
         trainer = build_trainer(session, folder, checkpoint)
-        trainer.limit = limit
+        trainer.limit, trainer.longest = limit, trainer.total if is_resumed else None
         introduce(session, trainer.state.step)
         for warning in warnings:
             log.warning("preflight: %s", warning)

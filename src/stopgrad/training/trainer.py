@@ -109,6 +109,8 @@ class Trainer:
     saved_step: int = 0
     rescuable: Callable[[Diagnosis], bool] = lambda found: False
     limit: TimeLimit | None = None
+    longest: int | None = None
+    """The steps that a resumed run had. The time limit adds none beyond them."""
     _began: tuple[float, int] = field(init=False, default=(0.0, 0))
     """When `fit` began, and the number of steps that were finished then."""
 
@@ -281,11 +283,14 @@ class Trainer:
 
     def _last_step_in_time(self) -> int:
         """Return the length of the run in steps that fits the time limit. It is the same on all ranks."""
-        if self.limit is None:
-            return self.total
         now, step = time.monotonic(), self.state.step
-        left = self.total - step
-        fitting = self.limit.steps(now, left, (now - self._began[0]) / (step - self._began[1]))
+        timed, left = step - self._began[1], self.total - step
+        # a run can be resumed one step before an evaluation, which would count as that step's time
+        if self.limit is None or (self.longest is not None and timed < LOG_EVERY):
+            return self.total
+        fitting = self.limit.steps(now, left, (now - self._began[0]) / timed)
+        if self.longest is not None:
+            fitting = min(fitting, self.longest - step)
         # even if there is no time left, the learning rate needs some steps to fall, unless it is low already
         decays = self.settings.schedule.name != "constant"
         falling = 10 + decays * round(self._rate_factor() * (step // 10))
