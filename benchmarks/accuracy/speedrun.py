@@ -75,9 +75,10 @@ LARGEST = 64
 BATCH = 256
 MIXED = partial(torch.autocast, DEVICE, torch.bfloat16, enabled=resolve_precision("auto", DEVICE) == "bf16")
 DRAWN = {
-    "stopgrad": ("stopgrad", "#2e8b57"),
-    "stopgrad, unsolved": ("without closed forms", "#1f4e79"),
-    "stopgrad, patches": ("without closed forms and IsoLoss", "#6fa8d6"),
+    "stopgrad, convnet-256": ("IsoLoss alone, convnet-256", "#14452b"),
+    "stopgrad, default": ("IsoLoss alone, the default", "#2e8b57"),
+    "stopgrad": ("with the teacher", "#1f4e79"),
+    "stopgrad, unsolved": ("the same without closed forms", "#6fa8d6"),
     "lightly": ("lightly: untuned SimCLR, no teacher", "#b5651d"),
 }
 """The sides in the picture: label and colour."""
