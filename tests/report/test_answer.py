@@ -114,6 +114,7 @@ def test_another_method_sees_the_same_images_or_is_not_suggested(tmp_path):
 
     (command,) = suggested(encoder={"resize": {"fit": "pad"}}, data={"limit": 640})
     assert " --fit pad --set data.limit=640 " in command
+    assert " views=mild-unflipped " in suggested(recipe="auto", views="mild-unflipped")[0]
     assert not suggested(ignore=["rotation"])
     assert not suggested(recipe="auto", ignore=["rotation"])
 
@@ -123,6 +124,7 @@ def test_another_method_gets_the_epochs_that_a_shortened_run_had(tmp_path):
     (tmp_path / "config.yaml").write_text(resolve({"recipe": "one-core", "epochs": 24}).to_yaml())
     (command,) = [step.command for step in next_steps(Run(tmp_path)) if "--method" in step.command]
     assert " --epochs 5 " in command
+    assert any("Train for 24 more epochs" in str(step) for step in next_steps(Run(tmp_path)))
 
 
 def test_without_labels_it_is_said_how_to_know_more(tmp_path):

@@ -389,15 +389,21 @@ def _training(run: Run, folder: str, again: str) -> Iterator[Step]:
         return
     longer = f"{again} --weights {quote(folder)} --out {quote(f'{folder}-longer')}"
     late, other = _late_gain(run), _other_method(run, folder)
+    planned = run.settings.get("epochs")
+    length = "as many epochs again" if _epochs(run) == planned else f"{planned} more epochs"
     if late is not None and late <= 0:
         yield from other
-        yield Step(
-            "Train for as many epochs again, although accuracy did not rise in the last quarter.", longer
-        )
+        yield Step(f"Train for {length}, although accuracy did not rise in the last quarter.", longer)
         return
     rose = "" if late is None else f": accuracy rose by {100 * late:.1f} points in the last quarter"
-    yield Step(f"Train for as many epochs again, starting from these weights{rose}.", longer)
+    yield Step(f"Train for {length}, starting from these weights{rose}.", longer)
     yield from other
+
+
+def _epochs(run: Run) -> int | None:
+    """Return the whole epochs that a run had. A time limit can change the planned number."""
+    done = run.summary.get("epochs")
+    return max(1, round(done)) if done else run.settings.get("epochs")
 
 
 def _other_method(run: Run, folder: str) -> list[Step]:
@@ -417,14 +423,14 @@ def _other_method(run: Run, folder: str) -> list[Step]:
     named = settings.get("views")
     if named is not None and not isinstance(named, str):  # as after --ignore; they are too long for a command
         return []
-    kept = f" --set views={quote(str(named))}" if is_alone else ""
+    says_what_matters = str(named).endswith(("-unflipped", "-turned"))  # other views belong to the method
+    kept = f" --set views={quote(str(named))}" if is_alone or says_what_matters else ""
     if (fit := _part(_part(settings, "encoder"), "resize").get("fit", "crop")) != "crop":
         kept += f" --fit {quote(str(fit))}"
     if limit := _part(settings, "data").get("limit"):
         kept += f" --set {quote(f'data.limit={limit}')}"
-    epochs = max(1, round(run.summary.get("epochs") or settings["epochs"]))  # a run's length can change
     command = (
-        f"stopgrad pretrain{images}{_reading(run)} --method {other}{recipe} --epochs {epochs} "
+        f"stopgrad pretrain{images}{_reading(run)} --method {other}{recipe} --epochs {_epochs(run)} "
         f"--model {quote(str(_part(settings, 'encoder').get('name')))}{started} "
         f"--set view_size={settings['view_size']}{kept} --out {quote(f'{folder}-{other}')}"
     )
