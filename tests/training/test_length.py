@@ -171,6 +171,17 @@ def test_a_slow_start_costs_a_resumed_run_no_steps(brief, monkeypatch):
     assert length_at(219, 101.0) == 1000
 
 
+def test_an_evaluation_soon_after_a_resume_does_not_shorten_the_run(brief, monkeypatch):
+    settings = complete(brief(epochs=100, batch_size=4, data={"limit": 40}))
+    trainer, now = Training.start(settings).trainer, [6.0]
+    trainer.limit, trainer.longest, trainer._began = TimeLimit(320, 320), 1000, (0.0, 80)
+    trainer.state.step = 100  # 20 steps took 6 s, so the others take 270 s
+    monkeypatch.setattr("stopgrad.training.trainer.time.monotonic", lambda: now[-1])
+    monkeypatch.setattr(type(trainer), "_write_epoch_row", lambda *_: now.append(36.0))
+    trainer.end_epoch()
+    assert trainer.total == 1000
+
+
 def test_an_epoch_that_was_shortened_after_a_slow_start_grows_to_use_the_time(
     brief, tmp_path, monkeypatch, unmeasured, unplanned
 ):

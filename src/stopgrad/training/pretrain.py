@@ -113,6 +113,7 @@ def run(
                 shown.note(line)
         elif seconds is not None:
             limit = _measured(settings, fabric, seconds, module).limit(seconds, shown.started)
+            limit = replace(limit, earliest=limit.latest)  # a cut is undone as far as the time allows
         if start is not None and shown.visible:
             shown.note(start.says)
         for line in start.doubts if start is not None and fabric.is_global_zero else ():

@@ -207,7 +207,10 @@ class Trainer:
         steps = (self.state.step - 1) % len(self.batches) + 1
         self.state.epoch_loss = float(self._all(self.state.loss_sum).mean()) / steps
         self.state.loss_sum.zero_()
+        before = time.monotonic()
         self._write_epoch_row(self.state.epoch_loss)
+        if self.longest is not None:  # it may follow a resume at once, and must not count as the steps' time
+            self._began = self._began[0] + time.monotonic() - before, self._began[1]
         self._adapt_length()
         if self.state.step == self.total and self.monitor.verdict().verdict not in COLLAPSES:
             self.conclude()
@@ -285,7 +288,7 @@ class Trainer:
         """Return the length of the run in steps that fits the time limit. It is the same on all ranks."""
         now, step = time.monotonic(), self.state.step
         timed, left = step - self._began[1], self.total - step
-        # a run can be resumed one step before an evaluation, which would count as that step's time
+        # the first steps after a resume are slow
         if self.limit is None or (self.longest is not None and timed < LOG_EVERY):
             return self.total
         fitting = self.limit.steps(now, left, (now - self._began[0]) / timed)
