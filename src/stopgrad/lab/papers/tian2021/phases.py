@@ -184,8 +184,9 @@ def draw(row: Row, *, measure: str, scale: str, title: str, see: str, counts: bo
             style.dots(figure, at[0][where], at[1][where], name, MARKS[name])
     for update in (figure.update_xaxes, figure.update_yaxes):
         update(type="log", showgrid=False, exponentformat="none")
-    figure.update_xaxes(range=np.log10(x[[0, -1]]).tolist())
-    figure.update_yaxes(range=np.log10(y[[0, -1]]).tolist())
+    # rounded, because the last bit of a logarithm depends on the processor
+    figure.update_xaxes(range=np.log10(x[[0, -1]]).round(6).tolist())
+    figure.update_yaxes(range=np.log10(y[[0, -1]]).round(6).tolist())
     figure.update_layout(plot_bgcolor=style.GRID, legend={"itemsizing": "constant"})
     return figure
 
