@@ -91,6 +91,7 @@ format: $(READY)
 # docs/results/ledger.md and .html from the trials in results/ledger, those that are missing being run first
 ledger: $(READY)
 	$(BIN)/stopgrad reproduce all --jobs 2
+	$(BIN)/stopgrad reproduce pack
 	$(BIN)/python -m stopgrad.lab.page --write
 
 # The main claims on photographs: DATA=FOLDER, with a subfolder of images for each class. The trials and

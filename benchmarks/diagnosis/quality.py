@@ -9,8 +9,8 @@ measure is computed on, and what the accuracy is read on, is held out of the tra
 
 `RUNS` short trainings differ in method, learning rate, weight decay, batch, projector, views, encoder and
 number of images, all drawn from a fixed seed. After some of their epochs all measures are taken, and a linear
-classifier is fitted. What is finished stands in benchmarks/results/quality.json and is not run again. About a
-minute of one core each.
+classifier is fitted. What is finished stands in benchmarks/results/quality.json.xz and is not run again.
+About a minute of one core each.
 
 A measure is judged by the accuracy that is lost when it chooses, as RankMe's authors do it (Garrido et al.
 2023). Of `SOME` runs drawn at random it takes the one with the best value, and what counts is how much worse
@@ -20,6 +20,7 @@ same photographs and on others. Each data set has its own tables.
 """
 
 import json
+import lzma
 import os
 import random
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -36,9 +37,9 @@ from scipy.stats import spearmanr
 from torch import Tensor
 from torch.nn.functional import normalize
 
-from benchmarks.harness import DATA_SETS, RESULTS, load, options, save
+from benchmarks.harness import DATA_SETS, RESULTS, options, save
 from stopgrad import diagnostics
-from stopgrad._utils.files import write_text
+from stopgrad._utils.files import whole_file
 from stopgrad.config.resolve import resolve
 from stopgrad.data.batches import evaluation_batches
 from stopgrad.data.finding.folder_index import index_folder
@@ -57,6 +58,7 @@ from stopgrad.training.session import Session
 from stopgrad.training.setup import build_trainer
 from stopgrad.training.trainer import Diverged
 
+STORED = RESULTS / "quality.json.xz"
 RUNS, SOME, DRAWS = 200, 8, 2000
 IMAGES = 1000
 """Images that measures are of."""
@@ -347,7 +349,7 @@ def main() -> None:
     parser.add_argument("--held-back", action="store_true", help="train the runs of odd numbers")
     given = parser.parse_args()
     os.environ["OMP_NUM_THREADS"] = "1"
-    results = load("quality")
+    results = json.loads(lzma.decompress(STORED.read_bytes())) if STORED.is_file() else {}
     data = f"{len(index_folder(given.data, 0).checks.readable):,} photographs"
     places = {f"{data}: {place}": place for place in range(given.held_back, 2 * given.runs, 2)}
     with ProcessPoolExecutor(given.jobs) as pool:
@@ -359,7 +361,8 @@ def main() -> None:
             results[running[done]] = row = done.result()
             print(f"{running[done]}, {row['settings']['method']}, {row['verdict']}", flush=True)
             lines = (f'"{key}": {json.dumps(results[key])}' for key in sorted(results))
-            write_text(RESULTS / "quality.json", "{\n" + ",\n".join(lines) + "\n}\n")
+            with whole_file(STORED) as temporary:
+                temporary.write_bytes(lzma.compress(("{\n" + ",\n".join(lines) + "\n}\n").encode()))
     print(found := page(results))
     if given.write:
         save("quality", found)

@@ -8,6 +8,7 @@ from starlette.testclient import TestClient
 
 from stopgrad.explorer.app import create_app
 from stopgrad.explorer.views import VIEWS
+from stopgrad.lab.ledger import packs
 from stopgrad.lab.ledger.rows import read_row
 from stopgrad.lab.ledger.schema import name_of
 from stopgrad.lab.ledger.store import TrialStore
@@ -30,12 +31,10 @@ def rows_of(store, *names):
 def ledger(tmp_path_factory):
     """A client of a store that has the trials of the claims `SHOWN`."""
     store = tmp_path_factory.mktemp("store")
-    # the files are found by their text, because thousands would take seconds to parse
-    functions = [f'"{name_of(EXPERIMENTS[name].function)}"'.encode() for name in SHOWN]
-    for path in STORE.glob("*.json"):
-        content = path.read_bytes()
-        if any(function in content for function in functions):
-            (store / path.name).write_bytes(content)
+    functions = {name_of(EXPERIMENTS[name].function) for name in SHOWN}
+    for _, name, content in packs.read(STORE):
+        if content["spec"].get("function") in functions:
+            (store / f"{name}.json").write_text(json.dumps(content), encoding="utf-8")
     needed = {record.name for row in rows_of(store, *SHOWN) for record in row.finished}
     for path in list(store.iterdir()):
         if path.stem not in needed:  # another claim with the same function

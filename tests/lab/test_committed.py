@@ -1,6 +1,7 @@
 """The store of the repository. Its tests are in one file, so that only one process has to read it."""
 
 import re
+import subprocess
 from dataclasses import replace
 from pathlib import Path
 
@@ -24,6 +25,13 @@ ROOT = Path(__file__).parents[2]
 def committed() -> TrialStore:
     """The store of the repository, whose thousands of files are read once. Tests must not change it."""
     return TrialStore(ROOT / DEFAULT)
+
+
+def test_the_tracked_tree_is_small_enough_to_copy_to_another_machine():
+    """With CIFAR-10 and some wheels, it must fit into 60 MiB. `stopgrad reproduce pack` shrinks trials."""
+    listed = subprocess.run(["git", "-C", ROOT, "ls-files", "-z"], capture_output=True, check=True).stdout
+    files = [ROOT / name.decode() for name in listed.split(b"\0") if name]
+    assert 10 < sum(path.stat().st_size for path in files if path.is_file()) / 2**20 < 31
 
 
 def test_the_committed_trials_are_reused(committed):

@@ -24,11 +24,11 @@ def reproduce(
     names: Annotated[
         list[str],
         typer.Argument(
-            metavar="list | all | headlines | table | PAPER | ID... | merge STORE...",
+            metavar="list | all | headlines | table | PAPER | ID... | merge STORE... | pack",
             help="Experiments to run. 'list' only shows their names. 'headlines' are the main ones. "
             "'table' compares the papers' methods in one set-up, on the images of --data-dir. "
             "tian2021, halvagal2023, raft2021 or zhang2022 is that paper's main table at full scale. "
-            "'merge' copies the trials of other stores into --store.",
+            "'merge' copies the trials of other stores into --store. 'pack' compresses its trials.",
         ),
     ],
     seeds: Annotated[
@@ -114,6 +114,12 @@ def reproduce(
         _merge([Path(name) for name in names[1:]], store, as_json)
         return
 
+    if names[0] == "pack":
+        if len(names) > 1 or plan or scale:
+            raise UsageError("pack: takes only --store")
+        _pack(store, as_json)
+        return
+
     if "table" in names:
         if len(names) > 1 or quick:
             raise UsageError("table: takes no other name and not --quick; --set epochs=2 shortens it")
@@ -138,7 +144,7 @@ def reproduce(
     if headlines := names == ["headlines"]:
         names = list(HEADLINES)
     if strangers := [name for name in names if name not in EXPERIMENTS]:
-        words = ["list", "all", "headlines", "table", "merge"]
+        words = ["list", "all", "headlines", "table", "merge", "pack"]
         raise unknown("reproduce", strangers[0], [*words, *MAIN_TABLES, *EXPERIMENTS])
     chosen = [EXPERIMENTS[name] for name in dict.fromkeys(names)]
 
@@ -282,6 +288,13 @@ def _merge(folders: list[Path], store: Path | None, as_json: bool) -> None:
     if counts["different"]:
         lines.append(f"{counts['different']} more were in the store with other numbers, which it keeps.")
     show(counts, as_json, lines)
+
+
+def _pack(store: Path | None, as_json: bool) -> None:
+    from stopgrad.lab.ledger.store import DEFAULT, TrialStore
+
+    count = TrialStore(store or DEFAULT).pack()
+    show({"packed": count}, as_json, [f"{count} trials packed"])
 
 
 def _runs(done: "Finished", store: "TrialStore") -> dict[str, str]:

@@ -1,4 +1,4 @@
-"""Finished trials on disk: a folder with one JSON file per trial.
+"""Finished trials on disk: a folder with one JSON file per trial, until `TrialStore.pack` compresses them.
 
 A trial is found by the spec in its file, whatever source code and environment made it. If it is repeated with
 other code, it gets another file, so that no result is lost.
@@ -7,6 +7,7 @@ Long trainings also keep their run: `runs/NAME` belongs to `NAME.json`. Until it
 `runs/unfinished`.
 """
 
+import gc
 import hashlib
 import json
 import platform
@@ -14,7 +15,8 @@ import re
 import shutil
 import sys
 from collections import Counter
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import cached_property
@@ -22,8 +24,9 @@ from importlib.metadata import version
 from pathlib import Path
 from typing import Any
 
-from stopgrad._utils.files import scratch_folder, to_json, whole_file, write_text
+from stopgrad._utils.files import scratch_folder, to_json, write_text
 from stopgrad.errors import UsageError
+from stopgrad.lab.ledger import packs
 from stopgrad.lab.ledger.schema import Experiment, Function, Result, Trial, canonical, name_of
 from stopgrad.lab.ledger.source import commit, source_of
 from stopgrad.stored.formats import KEY, TRIAL
@@ -212,27 +215,66 @@ class TrialStore:
         ours, counts = self._files(), {"added": 0, "same": 0, "different": 0}
         vars(self).pop("_records")
         for other in others:
+            contents = {name: content for _, name, content in other._contents()}
             for name, record in other._files().items():
                 if name in ours and ours[name].result != record.result:
                     counts["different"] += 1
                     continue
                 counts["same" if name in ours else "added"] += 1
                 try:
-                    self._copy(record, other)
+                    if name not in ours:
+                        write_text(self.folder / f"{name}.json", json.dumps(contents[name]) + "\n")
+                    self._copy_run(record, other)
                 except OSError as error:
                     raise UsageError(f"merge: cannot copy {name} to '{self.folder}': {error}") from None
                 ours[name] = record
         return counts
 
+    def pack(self) -> int:
+        """Move the trials that have a file of their own into new packs, and return their number.
+
+        It can be stopped at any time, and other processes may use the store meanwhile.
+
+        Raises:
+            UsageError: if the folder has no trials or a damaged one, before anything is changed.
+        """
+        vars(self).pop("_records", None)
+        if not (known := self._files()):
+            raise UsageError(f"pack: '{self.folder}' is no folder with finished trials")
+        single = {name: content for _, name, content in self._single() if name in known}
+        packs.write(self.folder, single)
+        for name in single:
+            (self.folder / f"{name}.json").unlink(missing_ok=True)
+        return len(single)
+
+    def _single(self) -> Iterator[tuple[Path, str, dict[str, Any]]]:
+        """Yield the path, the name and the content of each JSON file."""
+        for path in sorted(self.folder.glob("*.json")):
+            with _skipping_others(path, path.stem):
+                try:
+                    text = path.read_bytes().decode("utf-8-sig")  # quicker than `read_text`
+                except FileNotFoundError:
+                    if path.is_symlink():
+                        raise
+                    continue  # another process has just packed it
+                yield path, path.stem, json.loads(text)
+
+    def _contents(self) -> list[tuple[Path, str, dict[str, Any]]]:
+        """Return the file, the name and the content of each trial. Of two with one name, it is the newer."""
+        # The packs are listed last, so they have each file that another process packs meanwhile.
+        found = {entry[1]: entry for entry in self._single()}
+        for path, name, content in packs.read(self.folder):
+            with _skipping_others(path, name):
+                if name not in found or content["finished"] > found[name][2]["finished"]:
+                    found[name] = path, name, content
+        return [found[name] for name in sorted(found)]
+
     def _files(self) -> dict[str, Record]:
         return {record.name: record for same in self._records.values() for record in same}
 
-    def _copy(self, record: Record, other: "TrialStore") -> None:
-        """Copy the file and the run of a trial if they are missing, each whole or not at all."""
-        path, run = self.folder / f"{record.name}.json", other.run_of(record)
-        if not path.exists():
-            with whole_file(path) as temporary:
-                shutil.copyfile(other.folder / path.name, temporary)
+    def _copy_run(self, record: Record, other: "TrialStore") -> None:
+        """Copy the run of a trial if it is missing, whole or not at all."""
+        run = other.run_of(record)
         if run is not None and self.run_of(record) is None:
             runs = self.folder / RUNS
             runs.mkdir(exist_ok=True)
@@ -273,7 +315,11 @@ class TrialStore:
         if self.folder.exists() and not self.folder.is_dir():
             raise UsageError(f"--store: '{self.folder}' is not a folder")
         found: dict[str, list[Record]] = {}
-        records = filter(None, map(_read, sorted(self.folder.glob("*.json"))))
+        records = []
+        with _without_gc():
+            for path, name, content in self._contents():
+                with _skipping_others(path, name):
+                    records.append(_record(path, name, content))
         for record in sorted(records, key=lambda record: record.finished):
             found.setdefault(canonical(record.spec), []).append(record)
         return found
@@ -302,22 +348,41 @@ def _identity(path: Path) -> str:
         raise UsageError(f"{path}: cannot be read; delete this file to have it written again") from None
 
 
-def _read(path: Path) -> Record | None:
-    """Return the trial in a file, with today's spec; None if neither name nor content is a trial's."""
+def _record(path: Path, name: str, content: dict[str, Any]) -> Record:
+    """Return a trial of the file ``path``, with today's spec. ``content`` is changed."""
     from stopgrad.migrations.trials import upgraded  # imports torch
 
+    content = upgraded(content, TRIAL.check(content.pop(KEY, None), path))
+    record = Record(**{**content, "result": Result(**content["result"]), "name": name})
+    datetime.fromisoformat(record.finished)  # raises an error if it is not a time
+    return record
+
+
+@contextmanager
+def _skipping_others(path: Path, name: str) -> Iterator[None]:
+    """Turn an error in reading a trial into a `UsageError`, or ignore it if the name is not a trial's."""
     try:
-        content = json.loads(path.read_bytes().decode("utf-8-sig"))  # quicker than `read_text`
-        content = upgraded(content, TRIAL.check(content.pop(KEY, None), path))
-        record = Record(**{**content, "result": Result(**content["result"]), "name": path.stem})
-        datetime.fromisoformat(record.finished)  # raises an error if it is not a time
-        return record
+        yield
+        return
     except UsageError as error:
         problem = str(error)
     except OSError as error:
         problem = f"{path}: cannot be read: {error.strerror}"
     except (ValueError, TypeError, KeyError, AttributeError):
         problem = f"{path}: not a finished trial; delete it to have it run again"
-    if re.fullmatch(f"[0-9a-f]{{{DIGITS}}}", path.stem):
+        if path.stem != name:
+            problem = f"{path}: {name} is not a finished trial; restore the pack, or delete it"
+    if re.fullmatch(f"[0-9a-f]{{{DIGITS}}}", name):
         raise UsageError(problem)
-    return None
+
+
+@contextmanager
+def _without_gc() -> Iterator[None]:
+    """Pause the garbage collector, which would scan the growing lists of numbers again and again."""
+    enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        if enabled:
+            gc.enable()
