@@ -5,11 +5,13 @@ Torch and scikit-learn are imported only for the parts that need them, since thi
 
 from collections.abc import Sequence
 from dataclasses import asdict
+from importlib.util import find_spec
 from pathlib import Path
 
 import yaml
 
 from stopgrad._utils.files import JsonObject
+from stopgrad._utils.progress import warn
 from stopgrad._utils.yaml_files import parse_yaml
 from stopgrad.report import adapted, diagnosed, sections
 from stopgrad.report.answer import method_name
@@ -34,12 +36,14 @@ from stopgrad.stored.run import Evaluation, Run
 
 MOST_COLUMNS = 200  # most epochs in a heat map
 EIGENVALUES = "Eigenvalues of the predictor"
+NO_CHARTS = "The report has no charts, because plotly is not installed: pip install plotly"
 
 
 def write_report(run: Path, eigenvalues: Eigenvalues | None = None) -> Path:
     """Write `report.html` into a run folder, whole or not at all, and return its path.
 
-    ``eigenvalues`` are those of the predictor over the epochs, if it has any.
+    ``eigenvalues`` are those of the predictor over the epochs, if it has any. Without plotly, the report has
+    only its texts, tables and pictures.
 
     Raises:
         UsageError: if `run` is not a run folder, or one of its files is damaged.
@@ -62,11 +66,15 @@ def _with_short_paths(run: Run) -> Run:
 def render(run: Run, eigenvalues: Eigenvalues | None = None) -> str:
     """The whole page as text; the same files give the same text."""
     title = f"{sections.text(method_name(run))} on {sections.text(run.summary.get('data'))}"
+    if find_spec("plotly") is None:
+        warn(NO_CHARTS)
+        without = parts(run, "", sections.note(NO_CHARTS), has_charts=False)
+        return frame(title, *without, _footer(run), has_charts=False)
     whole = parts(run, eigenvalue_panels(eigenvalues), embedding_map(run.evaluation))
     return frame(title, *whole, _footer(run))
 
 
-def parts(run: Run, eigenvalues: str, drawn_map: str) -> tuple[str, tuple[str, ...]]:
+def parts(run: Run, eigenvalues: str, drawn_map: str, has_charts: bool = True) -> tuple[str, tuple[str, ...]]:
     """Return the header and the sections of the page as HTML.
 
     ``eigenvalues`` is made by `eigenvalue_panels`, whose input needs torch, and ``drawn_map`` by
@@ -80,9 +88,10 @@ def parts(run: Run, eigenvalues: str, drawn_map: str) -> tuple[str, tuple[str, .
             section("choice", "What was chosen", adapted.choice(run)),
         )
     else:
+        charts = "".join(_charts(run, eigenvalues)) if has_charts else sections.note(NO_CHARTS)
         own = (
-            section("evidence", "Why this verdict", _reasons(run) + sections.final_measures(run)),
-            section("charts", "Training", f'<div class="charts">{"".join(_charts(run, eigenvalues))}</div>'),
+            section("evidence", "Why this verdict", _reasons(run, has_charts) + sections.final_measures(run)),
+            section("charts", "Training", f'<div class="charts">{charts}</div>'),
         )
     both = run.neighbours
     nearest = sections.neighbour_grid(run.evaluation) if both is None else sections.side_by_side(both)
@@ -97,10 +106,12 @@ def parts(run: Run, eigenvalues: str, drawn_map: str) -> tuple[str, tuple[str, .
     )
 
 
-def _reasons(run: Run) -> str:
+def _reasons(run: Run, has_charts: bool) -> str:
     if run.diagnosis is None:
         return sections.note("Nothing has been measured yet.")
-    return diagnosed.findings(run.diagnosis, diagnosed.course(run.diagnosis, run.series))
+    return diagnosed.findings(
+        run.diagnosis, diagnosed.course(run.diagnosis, run.series if has_charts else ())
+    )
 
 
 def _charts(run: Run, eigenvalues: str) -> list[str]:

@@ -11,8 +11,6 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
 
-import chardet
-
 from stopgrad.data.files.storage import Place
 from stopgrad.errors import UsageError
 from stopgrad.labels.tools.label_studio import flattened
@@ -102,6 +100,10 @@ def read_text(path: Place) -> tuple[str, str | None]:
 
 def _encodings_of(content: bytes) -> dict[str, float]:
     """Return the confidence of each possible encoding, the highest first."""
+    if re.fullmatch(rb"[\t\n\r -~]+", content):  # as in most tables; chardet is slow to import
+        return {"ascii": 1.0}
+    import chardet
+
     found = chardet.detect_all(
         content, True, max_bytes=len(content) + 1, include_encodings=_ENCODINGS, compat_names=False
     )

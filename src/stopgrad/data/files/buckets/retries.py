@@ -6,14 +6,6 @@ Messages name only the kind of a client's error. Its text may quote a header or 
 from collections.abc import Callable
 from typing import TypeGuard, TypeVar
 
-from tenacity import (
-    Retrying,
-    retry_if_exception,
-    stop_after_attempt,
-    stop_after_delay,
-    wait_random_exponential,
-)
-
 from stopgrad.errors import FileForbidden, FileGone, ReadFailure, UsageError
 
 Result = TypeVar("Result")
@@ -38,11 +30,13 @@ def retried(verb: str, url: str, request: Callable[[], Result]) -> Result:
         FileForbidden: if the credentials are valid, but the object is denied or archived.
         ReadFailure: for any other failure.
     """
+    import tenacity  # here, because local files do not need it
+
     what = f"cannot {verb} {url}"
-    attempts = Retrying(
-        retry=retry_if_exception(lambda error: _is_of_client(error) and _failure(what, error)[1]),
-        stop=stop_after_attempt(ATTEMPTS) | stop_after_delay(PATIENCE),
-        wait=wait_random_exponential(FIRST_PAUSE, exp_base=3),
+    attempts = tenacity.Retrying(
+        retry=tenacity.retry_if_exception(lambda error: _is_of_client(error) and _failure(what, error)[1]),
+        stop=tenacity.stop_after_attempt(ATTEMPTS) | tenacity.stop_after_delay(PATIENCE),
+        wait=tenacity.wait_random_exponential(FIRST_PAUSE, exp_base=3),
         reraise=True,
     )
     try:
