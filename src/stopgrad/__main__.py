@@ -1,5 +1,5 @@
 """`python -m stopgrad`."""
 
-from stopgrad.cli import main
+from stopgrad.cli import program
 
-main()
+program()

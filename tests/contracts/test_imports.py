@@ -228,6 +228,20 @@ def test_a_wrong_flag_is_refused_before_torch():
     assert loaded == "True set()"
 
 
+@pytest.mark.parametrize(("flag", "status"), [("--version", 0), ("--wrong", 2)])
+def test_the_program_ends_after_the_handlers_of_libraries_but_does_not_take_modules_apart(flag, status):
+    script = (
+        "import atexit, os, sys, stopgrad.cli as cli\n"
+        "class Slow:\n"
+        "    def __del__(self, write=os.write): write(1, b'taken apart')\n"
+        "slow, main = Slow(), cli.main\n"
+        "cli.main = lambda: (atexit.register(print, 'handled'), main())\n"
+        "cli.program()"
+    )
+    ended = subprocess.run([sys.executable, "-c", script, flag], capture_output=True, text=True)
+    assert (ended.returncode, ended.stdout.split()[-1]) == (status, "handled")
+
+
 def test_help_is_quick():
     """Processor time, which other work on the machine does not stretch; the best of three."""
     resource = pytest.importorskip("resource", reason="Windows has no module resource")

@@ -12,6 +12,7 @@ from PIL import Image
 
 from stopgrad.data.decoding import failures
 from stopgrad.data.decoding.decode import UnreadableImage, read_image
+from stopgrad.data.parts import load_parts
 from stopgrad.data.sources import DataSettings, load_all
 from stopgrad.errors import ReadFailure
 
@@ -98,7 +99,7 @@ def test_a_folder_that_vanishes_has_no_damaged_images(unmounted, folder):
     folder.rename(folder.with_name("moved"))
     if unmounted:
         folder.mkdir()
-    for read in (part.read, part.decode, lambda _: part.in_memory(8, 8)):
+    for read in (part.read, part.decode, lambda _: load_parts([part], 8, 8)):
         with pytest.raises(ReadFailure, match="has it been moved"):
             read(0)
     assert part.damaged == ()

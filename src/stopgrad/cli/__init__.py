@@ -1,7 +1,11 @@
 """The command line: flags and printing. It imports torch only once a command needs it."""
 
+import atexit
+import logging
+import os
 import signal
 import sys
+from contextlib import suppress
 from typing import Annotated, Any
 
 import typer
@@ -59,6 +63,32 @@ def _start(
         raise typer.Exit
     if context.invoked_subcommand is None:
         print(context.get_help())
+
+
+def program() -> None:
+    """Run `main` as a process of its own, and end it without Python's last step.
+
+    That step takes all modules apart, which needs seconds after torch was imported. Threads are still joined,
+    and what libraries have registered with `atexit` still runs.
+    """
+    statuses: list[int] = []
+    atexit.register(_end_process, statuses)  # it is registered first, so it runs last
+    try:
+        main()
+    except SystemExit as end:
+        if isinstance(end.code, int):
+            statuses.append(end.code)
+        raise
+
+
+def _end_process(statuses: list[int]) -> None:
+    if not statuses:  # after a traceback
+        return
+    logging.shutdown()
+    with suppress(OSError, ValueError, AttributeError):  # Python itself then deals with the stream
+        sys.stdout.flush()
+        sys.stderr.flush()
+        os._exit(statuses[0])
 
 
 def main() -> None:

@@ -114,7 +114,7 @@ def pretrain(
     """Train an encoder without labels. Then measure how good it is, and write a report."""
     changes = flags.settings_of({**locals(), "fit": None})
     check_paths(data=None if data_dir or resume else data)
-    with at_work(quiet) as jobs:
+    with at_work(quiet, only="pretraining") as jobs:
         from stopgrad.config.schema import RunSettings
 
         changes = with_assignments(changes, sets, [*RunSettings.model_fields, "ignore", "stages"])

@@ -35,7 +35,7 @@ def probe(
     Prints the accuracies of kNN and of linear probes. With --model, RUN is a checkpoint of another library.
     """
     check_paths(None if model else run, None if data_dir else data)
-    with at_work(quiet) as jobs:
+    with at_work(quiet, only="probing") as jobs:
         from stopgrad.data.describe import describe
         from stopgrad.report.accuracies import ACCURACIES
         from stopgrad.report.cautions import cautions

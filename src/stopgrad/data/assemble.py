@@ -12,7 +12,7 @@ from stopgrad.data.decoding.choose_reading import FileContents, settle
 from stopgrad.data.files.caches.file_checks import Checks, Ints
 from stopgrad.data.files.caches.resized_images import Shrunk, limit
 from stopgrad.data.files.stores import Store
-from stopgrad.data.parts import FilePart, Part, loaded_side
+from stopgrad.data.parts import FilePart, Part, load_parts, loaded_side
 from stopgrad.data.settings import DataSettings, fit_of
 from stopgrad.data.skipped import Skipped, summarise
 from stopgrad.data.splits.partition import PARTS
@@ -199,7 +199,7 @@ def build_parts(
         next(iter(files.values())).fill_cache()
     if shape is None:
         return {**files}
-    return {name: part.in_memory(*shape, settings.workers) for name, part in files.items()}
+    return dict(zip(files, load_parts(list(files.values()), *shape, settings.workers), strict=True))
 
 
 def undecoded(found: Found, rows: Ints, settings: DataSettings) -> FilePart:

@@ -5,11 +5,13 @@ Shapes: N images, C channels, H W pixels.
 
 import copy
 import logging
+import math
+import mmap
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, replace
-from functools import partial
+from functools import partial, reduce
 from typing import Any
 
 import numpy as np
@@ -333,29 +335,8 @@ class FilePart(_Part):
             f"{self.store.place}: none of its images can be read any more; have they been moved?"
         )
 
-    def in_memory(self, height: int, width: int, workers: int | None = None) -> ArrayPart:
-        """Load all images, except those that cannot be decoded or have another size.
-
-        `UsageError` if none is left.
-        """
-        images = np.empty((len(self), self.channels, height, width), dtype=np.uint8)
-        reasons: dict[int, str] = {}
-
-        def load(i: int) -> Pixels | str:
-            try:
-                return self.decode(i, None)
-            except UnreadableImage as error:
-                return str(error)
-
-        for i, image in enumerate(
-            in_parallel(self.announced(load), range(len(self)), "Loading images", workers)
-        ):
-            if isinstance(image, str):
-                reasons[i] = image
-            elif image.shape[1:] == (height, width):
-                images[i] = image
-            else:
-                reasons[i] = f"{image.shape[2]}x{image.shape[1]} pixels, but the others have {width}x{height}"
+    def _loaded(self, images: Pixels, reasons: dict[int, str]) -> ArrayPart:
+        """Return this part with its decoded ``images``, less those that have a reason to be left out."""
         loaded = ArrayPart(torch.from_numpy(images), self.labels, self.ids, groups=self.groups)
         if not reasons:
             return loaded
@@ -418,6 +399,37 @@ class FilePart(_Part):
             j = (i + step) % len(self)
             if self.labels is None or bool(self.labels[j] == self.labels[i]):
                 yield j
+
+
+def load_parts(
+    parts: Sequence[FilePart], height: int, width: int, workers: int | None = None
+) -> list[ArrayPart]:
+    """Load the images of parts of one store, except those that cannot be decoded or have another size.
+
+    `UsageError` if none is left of a part.
+    """
+    joined = reduce(FilePart.followed_by, parts)
+    shape = (len(joined), joined.channels, height, width)
+    # forked workers write into this memory, so they need not send the pixels
+    images: Pixels = np.ndarray(shape, np.uint8, mmap.mmap(-1, max(1, math.prod(shape))))
+
+    def load(i: int) -> str | None:
+        try:
+            image = joined.decode(i, None)
+        except UnreadableImage as error:
+            return str(error)
+        if image.shape[1:] != (height, width):
+            return f"{image.shape[2]}x{image.shape[1]} pixels, but the others have {width}x{height}"
+        images[i] = image
+        return None
+
+    found = list(in_parallel(joined.announced(load), range(len(joined)), "Loading images", workers))
+    loaded, start = [], 0
+    for part in parts:
+        own, start = slice(start, start + len(part)), start + len(part)
+        reasons = {i: reason for i, reason in enumerate(found[own]) if reason is not None}
+        loaded.append(part._loaded(images[own], reasons))
+    return loaded
 
 
 Part = ArrayPart | FilePart

@@ -7,11 +7,12 @@ rewritten with the same size and modification time is not noticed.
 """
 
 import os
-from collections.abc import Iterator
+from collections.abc import Hashable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from stopgrad._utils.paths import no_folder
 from stopgrad.data.files.buckets.clients import disconnect
@@ -34,7 +35,7 @@ class FolderIndex:
     tables: tuple[str, ...] = ()
 
 
-_kept: ContextVar[dict[tuple[str, bool], FolderIndex] | None] = ContextVar("kept", default=None)
+_kept: ContextVar[dict[Hashable, Any] | None] = ContextVar("kept", default=None)
 
 
 @contextmanager
@@ -55,6 +56,11 @@ def within_command() -> bool:
     return _kept.get() is not None
 
 
+def kept_by_command() -> dict[Hashable, Any]:
+    """Return a dictionary that lasts as long as `listed_once`; a new one outside of that."""
+    return {} if (kept := _kept.get()) is None else kept
+
+
 def index_folder(root: Place, workers: int | None = None, every: bool = False) -> FolderIndex:
     """Find all images below ``root``, sorted by path, and the files that had to be left out.
 
@@ -67,8 +73,8 @@ def index_folder(root: Place, workers: int | None = None, every: bool = False) -
     """
     if isinstance(root, Path) and not os.path.isdir(root):  # unlike root.is_dir(), it accepts any name
         raise no_folder(root)
-    key, kept = str(resolved(root)), _kept.get()
-    if kept is not None and (key, every) in kept:
+    key, kept = str(resolved(root)), kept_by_command()
+    if (key, every) in kept:
         return kept[key, every]
     listing = None
     if isinstance(root, Path):
@@ -94,8 +100,7 @@ def index_folder(root: Place, workers: int | None = None, every: bool = False) -
     index = FolderIndex(
         store, checks, tuple(sorted([*skipped, *damaged], key=lambda file: file.path)), tables
     )
-    if kept is not None:
-        kept[key, every] = index
+    kept[key, every] = index
     return index
 
 

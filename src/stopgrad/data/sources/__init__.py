@@ -8,6 +8,7 @@ from difflib import get_close_matches
 from functools import partial
 from pathlib import Path
 from typing import Any
+from weakref import WeakKeyDictionary
 
 import numpy as np
 import torch
@@ -21,7 +22,7 @@ from stopgrad.data.decoding.formats.dicom import GROUP_TAGS
 from stopgrad.data.decoding.formats.raster import luma
 from stopgrad.data.decoding.reading import Reading
 from stopgrad.data.finding.folder import find_folder
-from stopgrad.data.finding.folder_index import has_images, listed_once, within_command
+from stopgrad.data.finding.folder_index import has_images, kept_by_command, listed_once, within_command
 from stopgrad.data.finding.huggingface import find_huggingface
 from stopgrad.data.finding.webdataset import find_webdataset
 from stopgrad.data.parts import ArrayPart, FilePart, Part
@@ -78,6 +79,9 @@ DATASETS: dict[str, Callable[[DataSettings], LoadedData | Found]] = {
 
 IMAGENET_MEAN, IMAGENET_STD = (0.485, 0.456, 0.406), (0.229, 0.224, 0.225)
 _CHUNK = 4096
+_AFTER_FINDING = {"image_size", "fit", "limit", "mean", "std"}
+"""Settings that change neither which images are found, nor their labels and splits."""
+_partitions = WeakKeyDictionary[Found, Partition]()
 
 
 @dataclass(frozen=True)
@@ -285,6 +289,8 @@ def _divide(found: Found, settings: DataSettings) -> Partition:
 
 def _trainable(found: Found, settings: DataSettings) -> Partition:
     """Divide the images; `UsageError` if they are too few for three parts."""
+    if found in _partitions:
+        return _partitions[found]
     found.require("train", FEWEST)
     is_new = settings.opened.splits is None and settings.options.tools
     if is_new and settings.labels not in (None, NONE) and settings.label_kind != "classes":
@@ -295,6 +301,7 @@ def _trainable(found: Found, settings: DataSettings) -> Partition:
             f"{found.store.place}: too few groups ({partition.groups}) for training, validation and test; "
             "choose others with data.group, or add --set data.group=none"
         )
+    _partitions[found] = partition
     return partition
 
 
@@ -328,14 +335,23 @@ def _find(settings: DataSettings) -> tuple[DataSettings, LoadedData | Found]:
     for_folders = [name for name in settings.for_folders if not (name == "group" and by_header)]
     if settings.name not in ("folder", PYTHON) and for_folders:
         raise UsageError(f"data.{for_folders[0]}: needs --data FOLDER, not the data set {kind}")
-    found = DATASETS[settings.name](settings)
-    if isinstance(found, Found):
+    kept = kept_by_command() if _is_plain_folder(settings) else {}
+    key = repr(settings.model_dump(exclude=_AFTER_FINDING))
+    if (found := kept.get(key)) is None and isinstance(found := DATASETS[settings.name](settings), Found):
         found = with_scenes(with_patients(found.settled(settings), settings), settings)
         if kind == PYTHON and found.skipped:  # the vectors would no longer be in the order of the images
             raise UsageError(f"image {found.skipped[0].path}: {found.skipped[0].reason}")
         if settings.options.decodes_first:
             found = legacy_rules.without_damaged(found, settings)
+        elif found.contents.losses is None:  # these count what each data set has decoded
+            kept[key] = found
     return settings.model_copy(update=_decided(found, settings)), found
+
+
+def _is_plain_folder(settings: DataSettings) -> bool:
+    """Whether the data depend only on a folder, which a command then need not look through again."""
+    follows_more = settings.labels not in (None, NONE) or settings.opened.splits is not None
+    return settings.name == "folder" and not settings.tile and not follows_more
 
 
 def _decided(found: LoadedData | Found, given: DataSettings) -> dict[str, Any]:

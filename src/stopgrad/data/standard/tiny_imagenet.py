@@ -10,7 +10,7 @@ import torch
 
 from stopgrad.data.dataset import LoadedData
 from stopgrad.data.files.stores import Held
-from stopgrad.data.parts import ArrayPart, FilePart, fixed_permutation, held_out_count
+from stopgrad.data.parts import ArrayPart, FilePart, fixed_permutation, held_out_count, load_parts
 from stopgrad.data.settings import DataSettings
 from stopgrad.data.standard.archives import Official, damage_is_usage, locate, open_files
 from stopgrad.errors import UsageError
@@ -89,4 +89,4 @@ def _decode(read: Callable[[str], bytes], files: Named, settings: DataSettings) 
     names, labels = zip(*files, strict=True)
     store = Held(TINY_IMAGENET.archive, names, map(read, names))
     part = FilePart(store, torch.tensor(labels), 1 if settings.channels == 1 and not settings.bands else 3)
-    return part.in_memory(SIDE, SIDE, settings.workers)
+    return load_parts([part], SIDE, SIDE, settings.workers)[0]

@@ -1,5 +1,6 @@
 """Process many files in parallel, with a progress bar."""
 
+import math
 import os
 import sys
 import time
@@ -21,8 +22,10 @@ _AT_ONCE_FORKED = 512
 """Items that a process takes at a time."""
 SHORT = 4e-4
 """Items that take fewer seconds are short: threads would mostly wait for the interpreter lock (GIL)."""
-_WORTH_FORKING = 1.0
+_WORTH_FORKING = 0.4
 """Processes are started for short items if all together take more seconds than this."""
+_FORKING = 0.04
+"""About the seconds that it takes to fork a process that has imported torch."""
 
 
 def processors() -> int:
@@ -49,9 +52,13 @@ def in_parallel(
     ahead = work.read_ahead(items) if isinstance(work, Announced) else nullcontext()
     with phase(title, len(items), kept=False) as going, ahead:
         yield from map(work, items[:_AT_ONCE])  # the first ones load the decoders
-        began = time.perf_counter()
-        yield from [work(item) for item in items[_AT_ONCE : 2 * _AT_ONCE]]
-        each = (time.perf_counter() - began) / _AT_ONCE
+        seconds = []
+        for item in items[_AT_ONCE : 2 * _AT_ONCE]:
+            began = time.perf_counter()
+            result = work(item)
+            seconds.append(time.perf_counter() - began)
+            yield result
+        each = sum(sorted(seconds)[:-1]) / (_AT_ONCE - 1)  # the slowest one may have been interrupted
         rest = items[2 * _AT_ONCE :]
         going.advance(len(items) - len(rest))
         for done in _shared_out(work, rest, each, processors() if workers is None else workers):
@@ -74,6 +81,8 @@ def _shared_out(
         pool = ThreadPoolExecutor(workers)
     elif workers > 1 and each * len(items) > _WORTH_FORKING and _may_fork():
         at_once, task = _AT_ONCE_FORKED, _do_inherited
+        # n processes start one after the other, and then take 1 / n of the time: this n has the least sum
+        workers = min(workers, max(2, round(math.sqrt(each * len(items) / _FORKING))))
         # a forked process inherits ``do``, which cannot be pickled
         context = processes.context(fork=True)
         pool = ProcessPoolExecutor(workers, context, initializer=_begin, initargs=(do,))

@@ -5,8 +5,6 @@ from collections.abc import Collection, Hashable, Mapping
 from statistics import fmean
 
 import numpy as np
-from scipy.sparse import coo_array
-from scipy.sparse.csgraph import connected_components
 
 from stopgrad.data.tiles.store import Tiles
 from stopgrad.data.usual_names import counted, some
@@ -135,6 +133,9 @@ def _by_polygon(polygons: Mapping[int, list[tuple[int, int]]]) -> dict[int, int]
     links = [(row, first.setdefault(part, row)) for row in sorted(polygons) for part in polygons[row]]
     if not links:
         return {}
+    from scipy.sparse import coo_array  # here, because it would delay every command
+    from scipy.sparse.csgraph import connected_components
+
     graph = coo_array((np.ones(len(links)), tuple(np.array(links).T)), shape=(max(polygons) + 1,) * 2)
     _, component = connected_components(graph, directed=False)
     _, leaders = np.unique(component, return_index=True)
