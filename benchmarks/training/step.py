@@ -121,7 +121,7 @@ def count(run: Stopgrad, case: Case) -> float:
     batch = next(run.trainer.batches.epoch(0))
     counter = FlopCounterMode(display=False)
     with counter:
-        views = [run.trainer.normalise(view) for view in batch.views]
+        views = [run.trainer.step.normalise(view) for view in batch.views]
         run.trainer.fabric.backward(run.trainer.state.learner(views, batch.labels, batch.index).loss)
     learner.zero_grad(set_to_none=True)
     return float(counter.get_total_flops())

@@ -21,7 +21,6 @@ from torch.utils._python_dispatch import TorchDispatchMode
 from torch.utils._pytree import tree_leaves, tree_map
 
 from stopgrad.config.resolve import resolve
-from stopgrad.data import batches
 from stopgrad.data.augment import HorizontalFlip
 from stopgrad.data.batches import Batches
 from stopgrad.data.sources import ArrayPart
@@ -32,6 +31,7 @@ from stopgrad.methods.catalog import CATALOG
 from stopgrad.runs.build import DataFacts, build_learner
 from stopgrad.training.optimizer import build_optimizer
 from stopgrad.training.state import TrainState
+from stopgrad.training.step import Step
 from stopgrad.training.trainer import Trainer
 
 from .methods import BY_PART
@@ -149,8 +149,9 @@ def trainer(settings):
         count=getattr(settings.full_method, "views", 2),
     )  # fmt: skip
     without = dict.fromkeys(("folder", "evaluate", "metrics", "monitor"))
+    step = Step(settings=settings, fabric=fabric, state=state, normalise=lambda x: x - 0.3)
     return Trainer(
-        settings=settings, facts=facts, fabric=fabric, state=state, batches=own, normalise=lambda x: x - 0.3,
+        settings=settings, facts=facts, fabric=fabric, state=state, batches=own, step=step,
         progress=SimpleNamespace(advance=lambda images: None), **without,
     )  # fmt: skip
 
@@ -184,11 +185,10 @@ def test_a_step_never_waits(changes, monkeypatch):
     ("name", "resident"),
     [("digits", True), ("digits", False), ("simclr-32", True), ("simclr-96", False), ("byol-224", True)],
 )
-def test_views_are_never_waited_for(name, resident, monkeypatch):
+def test_views_are_never_waited_for(name, resident):
     """The images are resident on the device or stay in memory, which does not concern the views."""
-    monkeypatch.setattr(batches, "ON_DEVICE", 2**30 if resident else 0)
     views, channels = preset(name), 1 if name == "digits" else 3
-    own = Batches(images(channels, views.size), views, BATCH, seed=0, device=META)
+    own = Batches(images(channels, views.size), views, BATCH, seed=0, device=META, room=resident * 2**30)
     crops = torch.zeros(BATCH, 2, channels, views.size, views.size, dtype=torch.uint8, device=META)
     for epoch in range(2):
         with NeverWaits() if epoch else RemembersShapes():  # the first one fills the caches

@@ -13,6 +13,7 @@ from pydantic import ValidationError
 from stopgrad.methods.precision import full_precision
 from stopgrad.methods.predictors import DirectPred, Spectral
 from stopgrad.methods.predictors.spectral import FLOOR
+from stopgrad.methods.predictors.square_root import top_by_squaring
 
 few = settings(max_examples=10)
 """For identities of Gaussian vectors: a wrong formula fails for almost every seed."""
@@ -135,7 +136,12 @@ def test_the_eps_within_the_root():
 
 
 @pytest.mark.parametrize(
-    "rule", [{}, {"exponent": 1}, {"eps_form": "text", "floor": 0.0}, {"offset": -0.05, "eps": 0.0}], ids=str
+    "rule",
+    [
+        *({}, {"exponent": 1}, {"eps_form": "text", "floor": 0.0}, {"offset": -0.05, "eps": 0.0}),
+        *({"floor": 0.5}, {"eps": 0.0, "floor": 0.02}, {"eps_form": "text"}, {"exponent": 1, "floor": 2.0}),
+    ],
+    ids=str,
 )
 @pytest.mark.parametrize("rank", [3, 200])
 def test_products_agree_with_eigenvectors(rule, rank):
@@ -149,12 +155,30 @@ def test_products_agree_with_eigenvectors(rule, rank):
     assert torch.linalg.matrix_norm(error) < 1e-3 * torch.linalg.matrix_norm(exact)
 
 
-@pytest.mark.parametrize(
-    "rule",
-    [{"exponent": 0.3}, {"offset": 0.1}, {"eps": 0.0}, {"eps": 0.1, "floor": 0.2}, {"eps_form": "text"}],
-    ids=str,
-)
-def test_products_are_refused_where_eigenvalues_may_be_clipped(rule):
+@pytest.mark.parametrize("smallest", [1e-3, 1e-12])
+def test_products_keep_the_floor_of_isoloss(smallest):
+    """Its paper adds nothing to the eigenvalues, so the floor alone keeps weak directions alive."""
+    axes = torch.linalg.qr(torch.randn(256, 256, generator=torch.Generator().manual_seed(0)).double()).Q
+    s = torch.logspace(0, math.log10(smallest), 256, dtype=torch.float64)
+    rule = Spectral(eps=0, floor=1e-3, solver="products")
+    found = axes.T @ rule.weight(((axes * s) @ axes.T).float()).double() @ axes
+    torch.testing.assert_close(found, rule.eigenvalues(s).diag(), rtol=0, atol=3e-4)
+
+
+@pytest.mark.parametrize("width", [2, 128, 1024])
+@pytest.mark.parametrize("kind", ["ones", "flat", "zeros"])
+def test_squaring_as_on_a_gpu_finds_the_largest_eigenvalue(kind, width):
+    made = {
+        "ones": torch.full((width, width), 1e6),  # the largest powers that there are
+        "flat": torch.linspace(0.999, 1, width).diag() * 1e-6,
+        "zeros": torch.zeros(width, width),
+    }[kind]
+    exact = {"ones": 1e6 * width, "flat": 1e-6, "zeros": 0.0}[kind]
+    assert float(top_by_squaring(made, 3)) == pytest.approx(exact, rel=1e-4, abs=0)
+
+
+@pytest.mark.parametrize("rule", [{"exponent": 0.3}, {"offset": 0.1}], ids=str)
+def test_products_are_refused_for_other_powers_and_for_an_offset(rule):
     with pytest.raises(ValidationError, match="solver: 'products' needs"):
         Spectral(solver="products", **rule)
     assert not Spectral(**rule).unclipped

@@ -29,7 +29,7 @@ def at_most(images, monkeypatch):
 
     monkeypatch.setattr(Encoder, "forward", limited)
     # Collecting visits all that earlier tests have imported, and frees nothing of this limit.
-    monkeypatch.setattr("stopgrad.training.trainer.release_memory", lambda _: None)
+    monkeypatch.setattr("stopgrad.training.step.release_memory", lambda _: None)
     monkeypatch.setattr("stopgrad._utils.devices.release_memory", lambda _: None)
 
 
@@ -41,7 +41,9 @@ def test_a_run_goes_on_in_smaller_parts(brief, tmp_path, quick, monkeypatch, cap
     a, b = (load_checkpoint(RunFolder(tmp_path / name).checkpoint) for name in "ab")
     torch.testing.assert_close(a["learner"], b["learner"], rtol=0, atol=0)
     assert b["parts"] == 4
-    assert "4 parts of 16 images" in capsys.readouterr().err
+    assert "4 parts of 16 images (accumulate=4); batch normalisation" in " ".join(
+        capsys.readouterr().err.split()
+    )
     run(short(accumulate=8), tmp_path / "b", resume=True, show_progress=False)
 
 

@@ -14,6 +14,7 @@ from torch._functorch.aot_autograd import make_boxed_func
 from stopgrad.config.flags import Compile
 from stopgrad.config.resolve import resolve
 from stopgrad.errors import UsageError
+from stopgrad.methods.catalog import CATALOG
 from stopgrad.runs.build import DataFacts, build_learner
 from stopgrad.runs.processes import make_fabric
 from stopgrad.stored.checkpoint import load_checkpoint
@@ -24,6 +25,7 @@ from stopgrad.training.progress import Progress
 from stopgrad.training.trainer import Trainer
 
 IMAGES = 24
+LABELS, PAIR, TAUGHT = torch.arange(IMAGES) % 3, CATALOG["byol"].method, ("distil", "patches")
 FEW_LAYERS = {"projector": {"hidden": ()}, "predictor": {"kind": "linear"}}
 """Tracing takes its time for each layer."""
 compile_with_inductor = torch.compile
@@ -126,7 +128,7 @@ def test_only_the_passes_of_training_are_compiled_and_once(
 
     def watching(trainer):
         for nodes in steps(trainer):
-            seen.append((trainer.side_by_side, copy.deepcopy(trainer.state.bare_learner)))
+            seen.append((trainer.step.side_by_side, copy.deepcopy(trainer.state.bare_learner)))
             yield nodes
 
     monkeypatch.setattr(Trainer, "steps", watching)
@@ -213,13 +215,13 @@ def accepted_modes(device, accumulate):
 
 
 def test_modes_of_the_cpu():
-    assert accepted_modes("cpu", accumulate=1) == {"none", "default", "max-autotune"}
-    assert accepted_modes("cpu", accumulate=2) == {"none", "default", "max-autotune"}
+    assert accepted_modes("cpu", accumulate=1) == {"auto", "none", "default", "max-autotune"}
+    assert accepted_modes("cpu", accumulate=2) == {"auto", "none", "default", "max-autotune"}
 
 
 def test_modes_of_cuda():
-    assert accepted_modes("cuda", accumulate=1) == {"none", "default", "reduce-overhead", "max-autotune"}
-    assert accepted_modes("cuda", accumulate=2) == {"none", "default"}
+    assert accepted_modes("cuda", accumulate=1) == set(get_args(Compile))
+    assert accepted_modes("cuda", accumulate=2) == {"auto", "none", "cuda-graphs", "default"}
 
 
 @pytest.mark.parametrize(
@@ -238,5 +240,27 @@ def test_modes_that_cannot_do_what_they_are_for(mode, device, accumulate, messag
 def test_a_run_is_refused_before_anything_is_written(tiny, tmp_path):
     with pytest.raises(UsageError, match="reduce-overhead"):
         complete(tiny(compile="reduce-overhead", device="cpu"))
-    with pytest.raises(UsageError, match="compile: input should be 'none', 'default'"):
+    with pytest.raises(UsageError, match="compile: input should be 'auto', 'none'"):
         tiny(compile="fast")
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"method": "isoloss", "view_count": 3, "view_passes": "joint"},
+        {"method": "isoloss", "predictor": {"timing": "before-view", "eps": 0.0, "solver": "products"}},
+        *({"method": name} for name in ("raft", "sigreg")),
+        *(pytest.param({"method": name}, marks=pytest.mark.slow) for name in CATALOG if name not in TAUGHT),
+    ],
+    ids=str,
+)
+def test_networks_and_loss_are_one_graph(changes, small_encoder):
+    net = learner(**changes, projector={"hidden": (), "out": 8})
+    given = (
+        [views(number)[0] for number in range(getattr(net, "method", PAIR).views)],
+        LABELS,
+        torch.arange(IMAGES),
+    )
+    expected = copy.deepcopy(net)(*given).loss
+    torch.compiler.reset()
+    torch.testing.assert_close(torch.compile(net, backend="eager", fullgraph=True)(*given).loss, expected)

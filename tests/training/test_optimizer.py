@@ -137,3 +137,22 @@ def test_clips_what_is_scaled_for_fp16(name):
     assert float(nn.utils.get_total_norm(gradients)) == pytest.approx(settings.clip, rel=1e-4)
     optimizer.step()
     assert scaler.get_scale() == 8.0  # no gradient was infinite
+
+
+def test_sgd_in_fp16_survives_a_skipped_first_step():
+    """The scaler tells a fused optimiser to skip by these two attributes."""
+    settings, net, twin = OptimizerSettings(lr=0.1), learner(), learner()
+    optimizers = [
+        build_optimizer(settings, one, precision=name) for one, name in ((net, "fp16"), (twin, "fp32"))
+    ]
+    for weight in (*net.parameters(), *twin.parameters()):
+        weight.grad = torch.ones_like(weight)
+    torch.use_deterministic_algorithms(True)  # which fills uninitialised memory with NaN
+    try:
+        for skipped in (1.0, 0.0):
+            optimizers[0].grad_scale, optimizers[0].found_inf = torch.tensor(1.0), torch.tensor(skipped)
+            optimizers[0].step()
+    finally:
+        torch.use_deterministic_algorithms(False)
+    optimizers[1].step()
+    torch.testing.assert_close(net.state_dict(), twin.state_dict())

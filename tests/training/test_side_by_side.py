@@ -283,7 +283,7 @@ def test_a_run_takes_its_threads_and_gives_them_back(
 
     def watching(trainer):
         for nodes in steps(trainer):
-            seen.append((torch.get_num_threads(), trainer.side_by_side is not None))
+            seen.append((torch.get_num_threads(), trainer.step.side_by_side is not None))
             yield nodes
 
     monkeypatch.setattr(Trainer, "steps", watching)

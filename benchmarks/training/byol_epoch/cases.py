@@ -87,7 +87,6 @@ def cases(quick: bool) -> dict[str, Case]:
         cifar, name="cuda", title="CIFAR ResNet-18 on CUDA, 10,000 images of 32x32, batch 512",
         device="cuda", batch=512, precisions=("bf16",), block=19, load=partial(shapes, 10_000, evaluated),
     )  # fmt: skip
-    # as many images as are not kept on the GPU (`stopgrad.data.batches.ON_DEVICE`): each batch travels
     cuda_224 = replace(
         cuda, name="cuda-224", batch=128, block=8, evaluated=128, changes=RESNET_224,
         title="ResNet-50 on CUDA, 16,384 decoded images of 224x224, batch 128",

@@ -26,6 +26,8 @@ _NO_MEMORY = re.compile(
 
 def send(values: Tensor, device: torch.device, dtype: torch.dtype | None = None) -> Tensor:
     """Copy a tensor to a device. Only CUDA need not wait: others may read the source after it is freed."""
+    if device.type == "cuda" and values.is_cpu:
+        values = values.pin_memory()  # a copy from other memory waits for the kernels before it
     return values.to(device, dtype, non_blocking=device.type in ASYNCHRONOUS)
 
 

@@ -39,8 +39,8 @@ USUAL_METHOD = "directpred"
 """The method for a named data set, such as the bundled digits."""
 PHOTOGRAPHS, CONTINUE = "photographs", "continue"
 """Recipes that depend on the images, for random and for pretrained starting weights; see `photographs`."""
-ONE_CORE = "one-core"
-"""The recipe in which a method learns alone. Its network and its length follow the work; see `one_core`."""
+ONE_CORE, ONE_GPU = SPEED_RUNS = "one-core", "one-gpu"
+"""The recipes in which a method learns alone. Networks and lengths follow the work; see `speed_run`."""
 TEACHER_SIZE = 128
 """Image size in pixels, without `AMPLE` work, for teachers that were trained on larger images. It can be
 larger than the encoder's, because a teacher sees each image only once."""
@@ -148,14 +148,14 @@ def recipe_for(name: str, method: str, data: str, started: bool) -> str:
 def learns_alone(
     facts: Facts, work: float, data: DataSettings, epochs: int | None = None, view_size: int | None = None
 ) -> bool:
-    """Return whether a method with `ONE_CORE` is expected to beat the patch teacher.
+    """Return whether a method with one of the `SPEED_RUNS` is expected to beat the patch teacher.
 
     The teacher is ready in seconds, so it wins the shortest runs. It also knows better where a pattern
-    is, which tells signs and letters apart. The recipe was not made for a GPU, many bands, tiny images,
-    or too few to be judged. ``epochs`` and ``view_size`` are the user's.
+    is, which tells signs and letters apart. The recipes were not made for Apple's GPU, many bands,
+    tiny images, or too few to be judged. ``epochs`` and ``view_size`` are the user's.
     """
     found = facts.images
-    if found is None or facts.arrangement is None or facts.machine.device != "cpu":
+    if found is None or facts.arrangement is None or facts.machine.device == "mps":
         return False
     shown = (epochs or math.inf) * min(found.images, data.limit or found.images)
     suits = not facts.arrangement.handed and data.count <= 4 and (view_size or _side(found)) >= 24
@@ -302,7 +302,8 @@ def photographs(
     }
 
 
-def one_core(
+def speed_run(
+    recipe: str,
     found: Survey | None,
     work: float,
     arrangement: Arrangement | None = None,
@@ -313,14 +314,14 @@ def one_core(
     network: str | None = None,
     own_views: object = None,
 ) -> dict[str, Any]:
-    """Return what the recipe `ONE_CORE` changes for the images and the work.
+    """Return what one of the `SPEED_RUNS` changes for the images and the work.
 
     A wider network needs a while to catch up with a narrow one. ``network`` and ``own_views`` are the user's
     choices, if any. See `first_stages` for the other arguments.
     """
     shown = epochs * found.images if epochs and found else math.inf
     fitting = [name for name, least in WIDER.items() if work >= least.work and shown >= least.images]
-    name = network if network in WIDER else fitting[-1]
+    name = network if network in WIDER else fitting[-1] if recipe == ONE_CORE else "convnet-256"
     own: dict[str, Any] = {"encoder": {"name": name}}
     if found is not None:
         seen = arrangement or Arrangement()
@@ -337,6 +338,11 @@ def one_core(
             "view_scale": int(0.75 * size / 8) * 8 / size if size >= 32 else 0.75,
             "evaluation": {"every": -(-epochs // 10), "images": 512, "labelled": 10_000},
         }
+        if recipe == ONE_GPU:
+            own["evaluation"] = {"every": -(-epochs // 4)}
+            own["batch_size"] = min(
+                RECIPES[recipe]["batch_size"], 2 ** int(math.log2(max(found.images // 2, 2)))
+            )
         own = merge(own, _for_middles(found, seen, views, size, crop))
     return own if epochs is None else {**own, "epochs": epochs, "schedule": {"warmup_epochs": epochs / 32}}
 

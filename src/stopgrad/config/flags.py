@@ -6,7 +6,7 @@ from typing import Any, Literal
 
 Device = Literal["auto", "cpu", "cuda", "mps"]
 Precision = Literal["auto", "fp32", "bf16", "fp16"]
-Compile = Literal["none", "default", "reduce-overhead", "max-autotune"]
+Compile = Literal["auto", "none", "cuda-graphs", "default", "reduce-overhead", "max-autotune"]
 OnCollapse = Literal["warn", "stop", "rescue"]
 
 PATHS = {

@@ -79,12 +79,13 @@ class Request:
             recipe = AS_PUBLISHED.get(recipe, recipe)
         request = cls(changes, facts, given, method, recipe)
         if request._learns_alone():
-            return replace(request, given={**given, "recipe": auto.ONE_CORE}, recipe=auto.ONE_CORE)
+            recipe = auto.ONE_GPU if facts.machine.device == "cuda" else auto.ONE_CORE
+            return replace(request, given={**given, "recipe": recipe}, recipe=recipe)
         return request
 
     @property
     def may_learn_alone(self) -> bool:
-        """Whether the recipe `auto.ONE_CORE` may be the default: the user has chosen no part of another."""
+        """Whether one of `auto.SPEED_RUNS` may be the default: the user has chosen no part of another."""
         given, encoder = self.given, section(self.given, "encoder")
         is_open = given.get("recipe", "auto") == "auto" and not given.keys() & {"teacher", *KINDS}
         allowed = {"resize", "name"} if _name(given) in auto.WIDER else {"resize"}
@@ -105,7 +106,7 @@ class Request:
         """Whether a default depends on the images. None does in the `config.yaml` of a run."""
         # as in the table of methods, whose stored trials are found without their images
         is_set_up = {"epochs", "views", "view_size"} <= self.given.keys() and self.given.get("work") == 0
-        follows_them = self.recipe == auto.ONE_CORE and not is_set_up
+        follows_them = self.recipe in auto.SPEED_RUNS and not is_set_up
         return (follows_them or self.recipe not in RECIPES) and not _complete(self.given)
 
     @property
@@ -122,7 +123,7 @@ class Request:
     @property
     def needs_arrangement(self) -> bool:
         """Whether a default depends on how the images are arranged."""
-        is_alone = self.may_learn_alone or self.recipe == auto.ONE_CORE
+        is_alone = self.may_learn_alone or self.recipe in auto.SPEED_RUNS
         return self.may_solve or self.is_cut or is_alone or _may_cut(self.changes, self.facts)
 
     @property
@@ -254,7 +255,7 @@ def _recipe(request: Request) -> Nested:
     if request.recipe in RECIPES:
         target = _kind(given, _of_catalogue(request, {}, {}), "target")
         recipe = recipe_on(request.recipe, _data(given), section(given, "encoder").get("name"), target)
-        return merge(recipe, _of_one_core(request)) if request.recipe == auto.ONE_CORE else recipe
+        return merge(recipe, _of_speed_run(request)) if request.recipe in auto.SPEED_RUNS else recipe
     if facts.images is None or not request.needs_images:
         # any recipe serves to check the user's values, if its parts are of the same kinds
         new = request.needs_images and (request.recipe == auto.PHOTOGRAPHS or request.is_cut)
@@ -282,17 +283,17 @@ def _recipe(request: Request) -> Nested:
     return auto.photographs(found, _work(given), **chosen)
 
 
-def _of_one_core(request: Request) -> Nested:
+def _of_speed_run(request: Request) -> Nested:
     given, found = request.given, request.facts.images
     if found is not None and (limit := _positive(section(given, "data").get("limit"))):
         found = replace(found, images=min(found.images, limit))
     size = _positive(given.get("view_size"))
-    own = auto.one_core(
-        found, _work(given), request.facts.arrangement, bool(request.changes.get("ignore")), _crop(request),
-        size, _positive(given.get("epochs")), _name(given), given.get("views"),
+    own = auto.speed_run(
+        request.recipe, found, _work(given), request.facts.arrangement, bool(request.changes.get("ignore")),
+        _crop(request), size, _positive(given.get("epochs")), _name(given), given.get("views"),
     )  # fmt: skip
     # the recipe's image size would blur larger views, and a run's config.yaml leaves out a size that is null
-    if found is None and (_complete(given) or (size or 0) > RECIPES[auto.ONE_CORE]["view_size"]):
+    if found is None and (_complete(given) or (size or 0) > RECIPES[request.recipe]["view_size"]):
         own["data"] = {"image_size": None}
     if _name(given) not in (None, *WIDTHS, *SMALL):  # it has no layer to solve
         return merge(own, {"encoder": {"last_layer": "trained"}})

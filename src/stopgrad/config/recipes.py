@@ -75,7 +75,7 @@ STL: dict[str, Any] = {
 TINY_IMAGENET: dict[str, Any] = {**CIFAR, "views": "simclr-96", "view_size": 64}
 
 # For one CPU core, where the method alone must do the learning. Chosen on training images of CIFAR-10, see
-# docs/measurements/one_core.md. `stopgrad.config.auto.one_core` adds what depends on the length of a run.
+# docs/measurements/one_core.md. `stopgrad.config.auto.speed_run` adds what depends on the length of a run.
 ONE_CORE: dict[str, Any] = {
     "data": {"image_size": 32},
     "views": "moderate",
@@ -103,6 +103,16 @@ ONE_CORE: dict[str, Any] = {
         "sigreg": {"distance": {"weight": 0.015}},
     },
 }
+
+# The same for one GPU. Chosen on training images of CIFAR-10, see docs/measurements/gpu.md.
+ONE_GPU = merge(ONE_CORE, {
+    "view_passes": "joint",
+    "encoder": {"name": "convnet-256"},
+    "projector": {"hidden": (1024,), "out": 128},
+    "predictor": {"mlp": {"hidden": 1024}},
+    "epochs": 100,
+    "batch_size": 256,
+})  # fmt: skip
 
 # What release 0.5 called one-core. Its runs and the stored table of methods name it.
 FIRST_ONE_CORE: dict[str, Any] = {
@@ -358,6 +368,7 @@ RECIPES: dict[str, dict[str, Any]] = {
     "stl10": STL,
     "tiny-imagenet": TINY_IMAGENET,
     "one-core": ONE_CORE,
+    "one-gpu": ONE_GPU,
     "one-core-0.5": FIRST_ONE_CORE,
     "directpred": DIRECTPRED,
     "directpred-60": DIRECTPRED_60,
@@ -399,6 +410,7 @@ def recipe_on(name: str, data: str, encoder: object = None, target: str | None =
     recipe.pop("datasets", None)
     if target == "expectation":  # it has its own number of views
         recipe.pop("view_count", None)
+        recipe.pop("view_passes", None)
     without_ema = recipe.pop("without_ema", {})
     return merge(recipe, without_ema) if target == "same" else recipe
 

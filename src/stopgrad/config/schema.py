@@ -133,6 +133,9 @@ class RunSettings(StoredSettings):
     view_count: int = Field(2, ge=2, le=256)
     """Number of views of each image in a step. The loss is the mean over all pairs of them. Time and memory
     of a step grow in proportion."""
+    view_passes: Literal["separate", "joint"] = "separate"
+    """separate: each view has its own pass through the networks, as in the papers. joint: all views pass as
+    one batch, which is faster on a GPU. Batch normalisation then sees them together."""
     encoder: EncoderSettings
     """The network that turns an image into a vector. You keep this network after training."""
     projector: ProjectorSettings
@@ -158,10 +161,11 @@ class RunSettings(StoredSettings):
     threads: Annotated[int, Field(ge=1)] | Literal["auto"] = "auto"
     """Number of CPU threads for each operation. auto uses 1 for convnet-s, whose operations are too small to
     split, and for the other small encoders on at most two cores. Otherwise it uses PyTorch's default."""
-    compile: Compile = "none"
-    """Mode of `torch.compile` for the training steps. Compiling takes some minutes at the start; then
-    training is faster on GPUs. If compiling fails, the run continues without it. reduce-overhead needs
-    CUDA."""
+    compile: Compile = "auto"
+    """How the training steps are made faster. cuda-graphs records a step and replays it. default,
+    reduce-overhead and max-autotune are modes of `torch.compile`, which takes a while at the start; the last
+    two also record. If compiling fails, the run continues without it. auto: on one NVIDIA GPU cuda-graphs,
+    or reduce-overhead for a long run; elsewhere, and for your own network, none."""
     on_collapse: OnCollapse = "warn"
     """What to do when the training fails. warn writes the cause and the first thing to change to train.log.
     stop also ends the training if it collapses. rescue goes back to the last healthy checkpoint and continues
@@ -211,7 +215,8 @@ class RunSettings(StoredSettings):
         """The method with all its options: those of the catalogue, changed by these settings."""
         if self.target is None:
             return Supervised()
-        return Method.model_validate({name: getattr(self, name) for name in (*OPTIONS, "view_count")})
+        names = (*OPTIONS, "view_count", "view_passes")
+        return Method.model_validate({name: getattr(self, name) for name in names})
 
     @property
     def views_per_image(self) -> int:

@@ -22,10 +22,10 @@ from stopgrad.data.sources import Part
 from stopgrad.data.views import Views, evaluation_view, scaled
 from stopgrad.errors import UsageError
 
-#: images in memory are copied to the training device if they have at most this many bytes (uint8)
-ON_DEVICE = 2 * 2**30
 #: views of several small batches are made together, up to this many bytes
 VIEWED_TOGETHER = 2 * 2**20
+#: the same on a GPU, for all views together: launching their kernels takes as long for few images as for many
+VIEWED_ON_GPU = 256 * 2**20
 
 
 @dataclass(frozen=True, eq=False)
@@ -59,6 +59,7 @@ class Batches:
             `workers_for`.
         map_views: works like the built-in ``map``, and may make the views of images in memory in parallel.
         count: V, views per image. The first two are the same, bit for bit, for any ``count``.
+        room: images in memory are copied to the device if they have at most this many bytes.
 
     Raises:
         UsageError: if the part has fewer images than a batch, or ``world`` does not divide the batch.
@@ -77,6 +78,7 @@ class Batches:
         workers: int | None = None,
         map_views: Callable[..., Iterable[Tensor]] = map,
         count: int = 2,
+        room: float = 0,
     ) -> None:
         if batch_size < 1 or batch_size % world:
             raise UsageError(f"batch_size {batch_size}: must be a positive multiple of the {world} processes")
@@ -95,7 +97,7 @@ class Batches:
         )
         self._share = slice(rank * batch_size // world, (rank + 1) * batch_size // world)
         if part.images is not None:
-            self._resident = part.images.nbytes <= ON_DEVICE or self.device.type == "cpu"
+            self._resident = part.images.nbytes <= room or self.device.type == "cpu"
             self._images = part.images.to(self.device) if self._resident else part.images
         else:
             read = partial(_stacked, part) if self._whole else partial(_crops, part, views, seed, count)
@@ -120,7 +122,8 @@ class Batches:
         order = self.order(epoch)[start:]
         for index, crops in zip(order, self._loader((epoch, row.tolist()) for row in order), strict=True):
             crops = send(crops, self.device)
-            yield self._batch(index, self.views.finish(crops, index, seed=self.seed, epoch=epoch))
+            views = self.views.finish(crops, index, seed=self.seed, epoch=epoch)
+            yield Batch(self._rows_at(index), views, self._labels(self._rows_at(index)))
 
     def _from_whole_images(self, order: Tensor, epoch: int, start: int) -> Iterator[Batch]:
         """Make the views of several small batches together, in a quarter of the time.
@@ -129,39 +132,47 @@ class Batches:
         a resumed run must give the same result, bit for bit.
         """
         size = order.shape[1]
-        view_bytes = size * self.part.channels * self.views.size**2 * torch.float32.itemsize
-        together = max(1, VIEWED_TOGETHER // view_bytes)
+        together = max(1, self._viewed_together() // size)
         groups = {
             at: order[at : at + together] for at in range(start - start % together, len(order), together)
         }
         if self.part.images is not None:
-            gathered = (self._gather(rows.flatten()) for rows in groups.values())
+            gathered = (self._gather(self._rows_at(rows.flatten())) for rows in groups.values())
         else:
             tasks = ((epoch, rows.flatten().tolist()) for rows in groups.values())
             gathered = (send(images, self.device) for images in self._loader(tasks))
         for (first, rows), images in zip(groups.items(), gathered, strict=True):
             view = partial(self.views.view, images=images, index=rows.flatten(), seed=self.seed, epoch=epoch)
             split = [made.split(size) for made in self._map_views(view, range(self._count))]
-            for number, own, *views in zip(itertools.count(first), rows, *split, strict=False):
+            labels = self._labels(self._rows_at(rows))
+            for number, own, *views in zip(itertools.count(first), self._rows_at(rows), *split, strict=False):
                 if number >= start:
-                    yield self._batch(own, tuple(views))
+                    yield Batch(own, tuple(views), None if labels is None else labels[number - first])
+
+    def _viewed_together(self) -> int:
+        """Return the number of images whose views are made at once."""
+        pixel = self.part.channels * torch.float32.itemsize
+        if self.device.type != "cuda" or self.part.images is None:
+            return VIEWED_TOGETHER // (pixel * self.views.size**2)
+        pixels = max(self.views.size**2, math.prod(self.part.images.shape[2:]))
+        return VIEWED_ON_GPU // (pixel * pixels * self._count)
 
     def close(self) -> None:
         """Stop the worker processes. The next epoch starts them again."""
         if self.part.images is None:
             self._loader.close()
 
-    def _batch(self, index: Tensor, views: tuple[Tensor, ...]) -> Batch:
-        labels = self.part.labels
-        return Batch(index, views, None if labels is None else self._send(labels[index]))
+    def _rows_at(self, places: Tensor) -> Tensor:
+        """Return the images for entries of `order`. A subclass may show an image at several places."""
+        return places
+
+    def _labels(self, index: Tensor) -> Tensor | None:
+        return None if self.part.labels is None else send(self.part.labels[index], self.device)
 
     def _gather(self, index: Tensor) -> Tensor:
-        return self._images[self._send(index)] if self._resident else self._send(self._images[index])
-
-    def _send(self, values: Tensor) -> Tensor:
-        # to the device, without waiting for it
-        values = values.pin_memory() if self.device.type == "cuda" else values
-        return send(values, self.device)
+        if self._resident:
+            return self._images[send(index, self.device)]
+        return send(self._images[index], self.device)
 
 
 def _shuffled(random: np.random.RandomState, count: int, near: int | None) -> NDArray[np.int64]:

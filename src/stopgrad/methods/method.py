@@ -9,8 +9,7 @@ the encoder's vector, and T_v the features that a teacher gives x_v.
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
-from functools import cache
-from typing import NamedTuple, Self
+from typing import Literal, NamedTuple, Self
 
 import torch
 from pydantic import Field, model_validator
@@ -19,14 +18,17 @@ from torch.func import functional_call
 
 from stopgrad._utils.frozen import Frozen
 from stopgrad._utils.ranks import all_gather_with_grad
-from stopgrad.methods.distances import Cosine, DistanceSettings, SigReg
+from stopgrad.methods.distances import Cosine, Distance, DistanceSettings, SigReg
+from stopgrad.methods.distances.sigreg import Directions
 from stopgrad.methods.expectations import expectations
-from stopgrad.methods.gradient import Decomposed, Exact, GradientSettings, Tangential
+from stopgrad.methods.gradient import Decomposed, Exact, GradientRule, GradientSettings, Tangential
 from stopgrad.methods.pairing import CROSS_VIEW, Node, Pair, as_sum
 from stopgrad.methods.predictors import Identity, Mlp, Predictor, PredictorSettings
 from stopgrad.methods.target import Expectation, ExtraTeacher, Same, Target, Teacher
 from stopgrad.networks.encoders import Encoder
 from stopgrad.networks.heads import ProjectorSettings, build_projector
+
+_EXACT = Exact()
 
 
 class Branch(NamedTuple):
@@ -110,7 +112,7 @@ class Method(Frozen):
     theory expects. A ``teacher`` can be added to every method.
 
     The pairing names two views. With a larger ``view_count``, the loss is its mean over all ordered pairs of
-    different views.
+    different views. With ``view_passes="joint"``, all views pass through the networks as one batch.
 
     Examples:
         >>> simsiam = Method(predictor=Mlp(hidden=64))
@@ -126,11 +128,14 @@ class Method(Frozen):
     distance: DistanceSettings = Cosine()
     teacher: ExtraTeacher | None = None
     view_count: int = Field(2, ge=2)
+    view_passes: Literal["separate", "joint"] = "separate"
 
     @model_validator(mode="after")
     def _has_the_views(self) -> Self:
         if isinstance(self.target, Expectation) and self.view_count != 2:
             raise ValueError("view_count: the target 'expectation' has its own views; set target.views")
+        if isinstance(self.target, Expectation) and self.view_passes == "joint":
+            raise ValueError("view_passes: the target 'expectation' learns from one view only; use separate")
         named = self.target.views if isinstance(self.target, Expectation) else 2
         for text in (text for pair in self.pairing for text in (pair.query, pair.key)):
             if Node.read(text).view > named:
@@ -185,6 +190,7 @@ class Method(Frozen):
         t: Sequence[Tensor],
         predictor: nn.Module | None = None,
         inverse: nn.Module | None = None,
+        distance: Distance | None = None,
     ) -> Tensor:
         """Compute the scalar loss of a batch from its nodes.
 
@@ -192,7 +198,9 @@ class Method(Frozen):
             z, p, t: the nodes, each with one tensor (B, D) per view, for two views or more.
             predictor, inverse: the networks that the pairing calls as ``p()`` and ``inv()``; needed if it
                 calls them. ``predictor`` is also needed if `calls_predictor` is true.
+            distance: replaces the method's own in this step.
         """
+        distance = self.distance if distance is None else distance
         if self.stops_gradient:
             t = [tv.detach() for tv in t]
         functions: dict[str, Callable[[Tensor], Tensor] | None] = {
@@ -200,37 +208,41 @@ class Method(Frozen):
         }  # fmt: skip
         if not self._predictor_learns_separately:
             p = [self.gradient.prediction(zv, pv) for zv, pv in zip(z, p, strict=True)]
-            return self._sum(_Values(functions, z=z, p=p, t=t))
+            return self._sum(_Values(functions, z=z, p=p, t=t), distance, self.gradient)
         assert predictor is not None
         fixed = _fixed(predictor)
         constant = {"p": fixed, "inv": None if inverse is None else _fixed(inverse)}
-        encoder_loss = self._sum(_Values(functions | constant, z=z, p=[fixed(zv) for zv in z], t=t))
+        of_encoder = _Values(functions | constant, z=z, p=[fixed(zv) for zv in z], t=t)
+        encoder_loss = self._sum(of_encoder, distance, self.gradient)
         z, t = ([x.detach() for x in row] for row in (z, t))
         own = [predictor(zv) for zv in z]
-        predictor_loss = self.but(gradient=Exact())._sum(_Values(functions, z=z, p=own, t=t))
+        predictor_loss = self._sum(_Values(functions, z=z, p=own, t=t), distance, _EXACT)
         return encoder_loss + predictor_loss
 
-    def _sum(self, values: "_Values") -> Tensor:
+    def _sum(self, values: "_Values", distance: Distance, gradient: GradientRule) -> Tensor:
         """Add up the weighted terms of the pairing."""
-        of_batch = self.distance.of_batch or self.gradient.of_batch
+        of_batch = distance.of_batch or gradient.of_batch
 
         def rows(node: Node) -> Tensor:
             return all_gather_with_grad(values[node]) if of_batch else values[node]
 
         def of_named_views(query: Node, key: Node) -> Tensor:
             # the basic part is used only if the gradient is decomposed
-            basic = query._replace(view=key.view) if self.gradient.of_batch else query
-            return self.gradient.term(self.distance, rows(query), rows(key), rows(basic))
+            basic = query.at(key.view) if gradient.of_batch else query
+            return gradient.term(distance, rows(query), rows(key), rows(basic))
 
-        @cache
+        stacks: dict[Node, Tensor] = {}
+
         def stacked(node: Node) -> Tensor:
-            return torch.stack([rows(node._replace(view=v + 1)) for v in range(values.views)])
+            if (first := node.at(1)) not in stacks:
+                stacks[first] = torch.stack([rows(node.at(v + 1)) for v in range(values.views)])
+            return stacks[first]
 
         def of_all_views(query: Node, key: Node) -> Tensor:
-            queries, keys = stacked(query._replace(view=1)), stacked(key._replace(view=1))
+            queries, keys = stacked(query), stacked(key)
             if query.view != key.view:
-                return self.gradient.across(self.distance, queries, keys)
-            own = [self.gradient.term(self.distance, q, k, q) for q, k in zip(queries, keys, strict=True)]
+                return gradient.across(distance, queries, keys)
+            own = [gradient.term(distance, q, k, q) for q, k in zip(queries, keys, strict=True)]
             return torch.stack(own).mean()
 
         term = of_named_views if values.views == 2 or isinstance(self.target, Expectation) else of_all_views
@@ -292,35 +304,23 @@ def _fixed(module: nn.Module) -> Callable[[Tensor], Tensor]:
     return lambda x: functional_call(module, weights, (x,))
 
 
-class _Values(dict[Node, Tensor]):
+class _Values:
     """The values of nodes, each computed once, when it is first needed."""
 
     def __init__(
         self, functions: dict[str, Callable[[Tensor], Tensor] | None], **letters: Sequence[Tensor]
     ) -> None:
         self._functions, self._letters, self.views = functions, letters, len(letters["z"])
+        self._known: dict[Node, Tensor] = {}
 
-    def __missing__(self, node: Node) -> Tensor:
-        if node.functions:
-            outermost, *rest = node.functions
-            function = self._functions[outermost]
-            assert function is not None, f"{node} needs the module that {outermost}() stands for"
-            self[node] = function(self[node._replace(functions=tuple(rest))])
-        else:
-            self[node] = self._letters[node.letter][node.view - 1]
-        return self[node]
-
-
-class _Steps(nn.Module):
-    """The number of finished steps. It is saved with the weights, and stays on the CPU."""
-
-    count = 0
-
-    def get_extra_state(self) -> Tensor:
-        return torch.tensor(self.count)
-
-    def set_extra_state(self, state: Tensor) -> None:
-        self.count = int(state)
+    def __getitem__(self, node: Node) -> Tensor:
+        if not node.functions:
+            return self._letters[node.letter][node.view - 1]
+        if node not in self._known:
+            function = self._functions[node.functions[0]]
+            assert function is not None, f"{node} needs the module that {node.functions[0]}() stands for"
+            self._known[node] = function(self[Node(node.functions[1:], node.letter, node.view)])
+        return self._known[node]
 
 
 class SiameseLearner(Learner):
@@ -343,7 +343,9 @@ class SiameseLearner(Learner):
         self.target = method.target.build(self.online, projector.out, images, teacher)
         extra = method.teacher
         self.teacher = None if extra is None else extra.build_loss(encoder.width, teacher)
-        self.steps = _Steps() if isinstance(method.distance, SigReg) else None
+        self.steps = (
+            Directions(method.distance, projector.out) if isinstance(method.distance, SigReg) else None
+        )
 
     @property
     def online(self) -> nn.Sequential:
@@ -354,6 +356,9 @@ class SiameseLearner(Learner):
         self, views: Sequence[Tensor], labels: Tensor | None = None, indices: Tensor | None = None
     ) -> Nodes:
         """See `Learner.forward`. Views that only the target needs are computed without gradients."""
+        if self.method.view_passes == "joint":
+            nodes = (node.chunk(len(views)) for node in self.branch(torch.cat(list(views))))
+            return self.join([Branch(*own) for own in zip(*nodes, strict=True)], labels, indices)
         branches = []
         for number, x in enumerate(views, start=1):
             with torch.set_grad_enabled(torch.is_grad_enabled() and self.target.learns_from(number)):
@@ -375,10 +380,8 @@ class SiameseLearner(Learner):
         if isinstance(self.predictor, Predictor):  # a user may have put any module in its place
             p = self.predictor.join(z, p)
         t = self.target.join(t, indices)
-        method = self.method
-        if isinstance(method.distance, SigReg) and self.steps is not None:  # new directions in each step
-            method = method.but(distance=method.distance.but(seed=method.distance.seed + self.steps.count))
-        loss = method.loss(z, p, t, self.predictor, self.inverse)
+        distance = None if self.steps is None else self.steps.distance  # new directions in each step
+        loss = self.method.loss(z, p, t, self.predictor, self.inverse, distance)
         if self.teacher is not None:
             loss = loss + self.teacher(h, taught, indices)
         return Nodes(loss, h, z, p, t, indices)
@@ -394,7 +397,7 @@ class SiameseLearner(Learner):
         if self.teacher is not None:
             self.teacher.after_step(progress)
         if self.steps is not None:
-            self.steps.count += 1
+            self.steps.advance()
 
 
 class Supervised(Frozen):

@@ -8,10 +8,10 @@ of the same shape as the predictor.
 
 import re
 from collections.abc import Sequence
-from functools import cache
 from typing import Annotated, NamedTuple
 
 from pydantic import AfterValidator
+from torch.compiler import is_compiling
 
 from stopgrad._utils.frozen import Frozen
 
@@ -26,23 +26,31 @@ class Node(NamedTuple):
     view: int
 
     @classmethod
-    @cache  # every step parses the same few texts
     def read(cls, text: str) -> "Node":
         """Parse a text such as ``sg(inv(p2))``.
 
         Raises:
             ValueError: if the text is not a node.
         """
-        match = _NODE.fullmatch(text)
-        if match is None or match[1].count("(") != len(match[4]):
+        # the compiler cannot follow a regular expression, and it sees only texts that `Pair` has checked
+        if not is_compiling() and not _is_node(text):
             raise ValueError(
                 "a node is z, p or t and a view, such as 'p1', or sg(), p() or inv() of one, such as 'p(t2)'"
             )
-        return cls(tuple(match[1].split("(")[:-1]), match[2], int(match[3]))
+        parts = text.rstrip(")").split("(")
+        return cls(tuple(parts[:-1]), parts[-1][0], int(parts[-1][1]))
+
+    def at(self, view: int) -> "Node":
+        """Return the same node of another view."""
+        return Node(self.functions, self.letter, view)
 
     def __str__(self) -> str:
-        inside = f"{self.letter}{self.view}"
-        return "(".join([*self.functions, inside]) + ")" * len(self.functions)
+        return "(".join([*self.functions, f"{self.letter}{self.view}"]) + ")" * len(self.functions)
+
+
+def _is_node(text: str) -> bool:
+    match = _NODE.fullmatch(text)
+    return match is not None and match[1].count("(") == len(match[4])
 
 
 def _checked(text: str) -> str:

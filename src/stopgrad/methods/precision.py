@@ -22,7 +22,9 @@ def full_precision(device: torch.device) -> Iterator[None]:
     Matrix products in low precision lose the small eigenvalues of a correlation matrix. A square root by
     matrix products multiplies their errors a thousandfold.
     """
-    with without_tf32(), torch.autocast(device.type, enabled=False):
+    # the compiler cannot follow a change of the flags, and they are off unless the user has set them
+    is_exact = torch.compiler.is_compiling() and not torch.backends.cuda.matmul.allow_tf32
+    with nullcontext() if is_exact else without_tf32(), torch.autocast(device.type, enabled=False):
         yield
 
 
@@ -42,6 +44,18 @@ def without_tf32(convolutions: bool = False) -> Iterator[None]:
         for backend, value in zip(backends, before, strict=True):
             if value != "ieee":  # another thread may have set it, and restores it
                 backend.fp32_precision = value
+
+
+@contextmanager
+def repeatable_convolutions() -> Iterator[None]:
+    """While open, cuDNN uses only kernels that give the same bits every time, and does not time them."""
+    cudnn = torch.backends.cudnn
+    before = cudnn.deterministic, cudnn.benchmark
+    cudnn.deterministic, cudnn.benchmark = True, False
+    try:
+        yield
+    finally:
+        cudnn.deterministic, cudnn.benchmark = before
 
 
 def eigenvectors(f: Tensor) -> tuple[Tensor, Tensor]:
@@ -72,6 +86,8 @@ def one_thread(f: Tensor) -> AbstractContextManager[None]:
     A decomposition consists of thousands of short pieces, and its threads wait for each other after each one.
     On two idle processors, one thread is faster than two. On busy ones, it is a hundred times faster.
     """
-    if f.device.type != "cpu" or f.shape[-1] > 1024 or torch.get_num_threads() == 1:
+    if f.device.type != "cpu" or f.shape[-1] > 1024 or torch.compiler.is_compiling():
+        return nullcontext()
+    if torch.get_num_threads() == 1:
         return nullcontext()  # setting the number deletes torch's cache of convolutions, even if it stays
     return threads_of_an_operation(1)

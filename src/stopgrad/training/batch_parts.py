@@ -1,6 +1,7 @@
 """In how many parts a batch is computed, so that it fits into the memory of the device.
 
 The batch itself keeps its size. So the order of the images, the steps and the learning rates stay as planned.
+But batch normalisation, and losses that compare the images of a batch, see only one part at a time.
 """
 
 import torch
@@ -30,13 +31,27 @@ def fitting_parts(session: Session) -> int:
     """Return the fewest parts that are expected to fit in every process. All processes must call it."""
     settings, fabric = session.settings, session.fabric
     images, parts = settings.batch_size // fabric.world_size, settings.accumulate
-    weights = sum(w.nbytes for w in session.learner.parameters() if w.requires_grad)
-    needed = TEMPORARY * settings.view_count * images * bytes_per_view(session)
-    room = usable_memory(fabric.device) - COPIES * weights
+    needed, room = _needed_and_room(session)
     for more in possible_parts(images, parts + 1):
         if needed / parts > room:
             parts = more
     return int(all_gather_with_grad(torch.tensor([parts], device=fabric.device)).max())
+
+
+def spare_memory(session: Session) -> float:
+    """Return the bytes that a GPU has for the images. Steps and evaluations keep at least as much again."""
+    if session.fabric.device.type == "cpu":
+        return 0
+    needed, room = _needed_and_room(session)
+    return (room - needed) / 2
+
+
+def _needed_and_room(session: Session) -> tuple[float, float]:
+    """Return the bytes that the passes of a whole batch need, and those that are there for them."""
+    settings, fabric = session.settings, session.fabric
+    weights = sum(w.nbytes for w in session.learner.parameters() if w.requires_grad)
+    views = settings.view_count * settings.batch_size // fabric.world_size
+    return TEMPORARY * views * bytes_per_view(session), usable_memory(fabric.device) - COPIES * weights
 
 
 def bytes_per_view(session: Session) -> int:
@@ -46,7 +61,10 @@ def bytes_per_view(session: Session) -> int:
 
 def advice(images: int, parts: int) -> str:
     """Say that the ``images`` of a step are computed in parts."""
-    return f"the batch is computed in {parts} parts of {images // parts} images (accumulate={parts})"
+    return (
+        f"the batch is computed in {parts} parts of {images // parts} images (accumulate={parts}); batch "
+        "normalisation and losses that compare images see one part at a time"
+    )
 
 
 def _kept_bytes(session: Session, images: int) -> int:

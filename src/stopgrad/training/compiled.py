@@ -16,28 +16,67 @@ from torch import Tensor
 from stopgrad._utils.progress import note
 from stopgrad._utils.ranks import all_gather_with_grad
 from stopgrad.config.flags import Compile
+from stopgrad.config.schema import RunSettings
 from stopgrad.errors import UsageError
 from stopgrad.methods.method import Learner
+from stopgrad.networks._given import MODULE
 from stopgrad.runs.fabric import Fabric
+from stopgrad.training.batch_parts import bytes_per_view
 from stopgrad.training.progress import Progress
+from stopgrad.training.session import Session
 
 log = logging.getLogger(__name__)
 
 RECORDING = ("reduce-overhead", "max-autotune")
-"""Modes that record CUDA graphs if the device is CUDA."""
+"""Modes of `torch.compile` that also record CUDA graphs if the device is CUDA."""
+WITHOUT_GRAPHS = {"reduce-overhead": "default", "max-autotune": "max-autotune-no-cudagraphs"}
+"""What is left of them for the compiler to do, if the step records itself."""
+REPAID = 12e12
+"""Bytes of activations in a whole run from which "auto" compiles. Compiling saves passes over this memory."""
 
 
 def check_compile(mode: Compile, device: str, accumulate: int) -> None:
     """Check that the device and the batches support a compile mode.
 
     Raises:
-        UsageError: for ``reduce-overhead`` without CUDA, where it would do the same as ``default``; for CUDA
-            graphs with batches in several parts, because the next pass overwrites their tensors.
+        UsageError: for ``cuda-graphs`` and ``reduce-overhead`` without CUDA; for the compiler's CUDA graphs
+            with batches in several parts, because the next pass overwrites their tensors.
     """
-    if mode == "reduce-overhead" and device != "cuda":
-        raise UsageError(f"compile: reduce-overhead needs CUDA, not {device}; use default")
+    if mode in ("cuda-graphs", "reduce-overhead") and device != "cuda":
+        raise UsageError(f"compile: {mode} needs CUDA, not {device}; use default")
     if mode in RECORDING and device == "cuda" and accumulate > 1:
         raise UsageError(f"compile: {mode} does not work with accumulate {accumulate} on CUDA; use default")
+
+
+def is_recorded(settings: RunSettings, fabric: Fabric) -> bool:
+    """Whether the steps are replayed as CUDA graphs, see `Recorded`.
+
+    "auto" leaves a user's own network alone, because its Python may do something else in each step.
+    Self-training does.
+    """
+    if fabric.device.type != "cuda" or fabric.world_size > 1 or settings.self_training is not None:
+        return False
+    if settings.compile == "auto":
+        return not settings.encoder.name.startswith(MODULE)
+    return settings.compile in ("cuda-graphs", *RECORDING)
+
+
+def compile_mode(session: Session, parts: int, only_speed: bool = False) -> Compile:
+    """Return the mode of `torch.compile` for a run whose batches have ``parts``.
+
+    "auto" depends on the length of the run and not on a clock, so that a resumed run decides the same.
+    """
+    settings, fabric = session.settings, session.fabric
+    if settings.compile == "auto":
+        if only_speed or not is_recorded(settings, fabric):
+            return "none"
+        views = settings.epochs * len(session.dataset.train) * settings.views_per_image
+        kept = bytes_per_view(session) * (session.views.size / settings.view_size) ** 2
+        return "reduce-overhead" if views * kept >= REPAID else "none"
+    if settings.compile == "cuda-graphs":
+        return "none"
+    is_split = settings.compile in RECORDING and fabric.device.type == "cuda" and parts > 1
+    return "default" if is_split else settings.compile  # see `check_compile`
 
 
 class Compiled:
@@ -51,11 +90,15 @@ class Compiled:
         mode: mode of `torch.compile`; not "none".
         fabric: Fabric with the processes and the precision of the run.
         progress: display of the speed, which does not count the time for compiling.
+        is_recorded: whether the step records its own CUDA graph.
     """
 
-    def __init__(self, learner: Learner, mode: Compile, fabric: Fabric, progress: Progress) -> None:
+    def __init__(
+        self, learner: Learner, mode: Compile, fabric: Fabric, progress: Progress, is_recorded: bool = False
+    ) -> None:
         self._learner, self._mode, self._fabric, self._progress = learner, mode, fabric, progress
-        self._branch = torch.compile(learner.branch, mode=mode, dynamic=False)
+        own = WITHOUT_GRAPHS.get(mode, mode) if is_recorded else mode
+        self._branch = torch.compile(learner.branch, mode=own, dynamic=False)
         self._works: bool | None = None  # not tried yet
 
     @property

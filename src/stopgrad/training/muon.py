@@ -1,10 +1,13 @@
 """Muon, an optimiser that moves weight matrices at nearly the same speed in all directions."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from typing import Any
 
 import torch
 from torch import Tensor
+
+from stopgrad.training import recorded
 
 SMALLEST = 16
 """Matrices with fewer rows or columns are updated by AdamW, as are biases and normalisation layers."""
@@ -43,8 +46,23 @@ class Muon(torch.optim.AdamW):
     ) -> None:
         super().__init__(params, lr=lr)
         self._each, self._equalised = each, equalised_roughly if bfloat16 else equalised
+        self._recorded: recorded.Recorded[list[Tensor]] | None = None
         for group in self.param_groups:
             group["momentum"] = momentum
+
+    @contextmanager
+    def replaying(self) -> Iterator[None]:
+        """While open, a CUDA graph computes the directions. Each step needs the same gradients."""
+
+        def directions(*gradients: Tensor) -> list[Tensor]:
+            jobs = [(*own, gradient) for own, gradient in zip(self._matrices(), gradients, strict=True)]
+            return recorded.across_streams(lambda job: self._direction(*job), jobs)
+
+        self._recorded = recorded.Recorded(directions)
+        try:
+            yield
+        finally:
+            self._recorded = None
 
     @torch.no_grad()
     def step(self, closure: Callable[[], Any] | None = None) -> Any:
@@ -53,14 +71,17 @@ class Muon(torch.optim.AdamW):
         if closure is not None:
             with torch.enable_grad():
                 loss = closure()
-        matrices = [
-            (weight, group)
-            for group in self.param_groups
-            for weight in group["params"]
-            if weight.grad is not None and _is_matrix(weight)
-        ]
-        tuple(self._each(self._move, _halves(matrices)))
-        gradients = [weight.grad for weight, _ in matrices]
+        matrices = self._matrices()
+        gradients = [weight.grad for weight, _ in matrices if weight.grad is not None]
+        for weight, _ in matrices:
+            if not (state := self.state[weight]):
+                state["step"], state["exp_avg"] = torch.zeros(()), torch.zeros_like(weight)
+            state["step"] += 1
+        if self._recorded is None or not matrices:
+            tuple(self._each(self._move, _halves(matrices)))
+        else:
+            for (weight, group), direction in zip(matrices, self._recorded(*gradients), strict=True):
+                _move_along(weight, group, direction)
         for weight, _ in matrices:
             weight.grad = None  # AdamW skips weights without a gradient
         super().step()
@@ -68,23 +89,34 @@ class Muon(torch.optim.AdamW):
             weight.grad = gradient
         return loss
 
+    def _matrices(self) -> Matrices:
+        return [
+            (weight, group)
+            for group in self.param_groups
+            for weight in group["params"]
+            if weight.grad is not None and _is_matrix(weight)
+        ]
+
     @torch.no_grad()  # needed again in each thread
     def _move(self, matrices: Matrices) -> None:
         for weight, group in matrices:
-            state, gradient, momentum = self.state[weight], weight.grad, group["momentum"]
-            assert gradient is not None
-            if not state:
-                state["step"], state["exp_avg"] = torch.zeros(()), torch.zeros_like(weight)
-            state["step"] += 1
-            mean = state["exp_avg"].lerp_(gradient, 1 - momentum)
-            direction = gradient.lerp(mean, momentum).flatten(1)
-            size = 0.2 * max(direction.shape) ** 0.5
-            weight.mul_(1 - group["lr"] * group["weight_decay"])
-            weight.add_(self._equalised(direction).view_as(weight), alpha=-group["lr"] * size)
+            assert weight.grad is not None
+            _move_along(weight, group, self._direction(weight, group, weight.grad))
+
+    def _direction(self, weight: Tensor, group: dict[str, Any], gradient: Tensor) -> Tensor:
+        """Add a gradient to the mean of its weight, and return the direction of the step, as a matrix."""
+        mean = self.state[weight]["exp_avg"].lerp_(gradient, 1 - group["momentum"])
+        return self._equalised(gradient.lerp(mean, group["momentum"]).flatten(1))
+
+
+def _move_along(weight: Tensor, group: dict[str, Any], direction: Tensor) -> None:
+    size = 0.2 * max(direction.shape) ** 0.5
+    weight.mul_(1 - group["lr"] * group["weight_decay"])
+    weight.add_(direction.view_as(weight), alpha=-group["lr"] * size)
 
 
 def _is_matrix(weight: Tensor) -> bool:
-    return weight.ndim > 1 and min(len(weight), weight[0].numel()) >= SMALLEST
+    return weight.ndim > 1 and min(len(weight), weight.numel() // len(weight)) >= SMALLEST
 
 
 def _halves(matrices: Matrices) -> tuple[Matrices, Matrices]:

@@ -40,7 +40,11 @@ def build_optimizer(
     can_be_fused = all(w.device.type in ("cpu", "cuda") and w.is_floating_point() for w in weights)
     fused = settings.clip is None and can_be_fused
     if settings.name == "sgd":
-        return torch.optim.SGD(groups, lr=settings.lr, momentum=settings.momentum, fused=fused)
+        sgd = torch.optim.SGD(groups, lr=settings.lr, momentum=settings.momentum, fused=fused)
+        if precision == "fp16" and settings.momentum:
+            # if the scaler skips the first step, fused SGD leaves its new momentum uninitialised
+            sgd.state.update({w: {"momentum_buffer": torch.zeros_like(w)} for w in weights})
+        return sgd
     if settings.name == "adamw":
         return torch.optim.AdamW(groups, lr=settings.lr, fused=fused)
     if settings.name == "muon":

@@ -61,14 +61,16 @@ def _of_networks(session: Session) -> Pace:
     learner, part, teacher = session.evaluated(), session.dataset.val, 0.0
     # this pass also loads the kernels of a GPU
     same = same_in_both_modes(learner, session.embedder, materialise(part, 2, session.settings.view_size))
-    began = time.perf_counter()
-    session.embedder.embed_evaluating(learner, part)
+    on_gpu = session.fabric.device.type == "cuda"
+    for _ in range(1 + on_gpu):  # a GPU chooses its kernels for each size of batch
+        began = time.perf_counter()
+        session.embedder.embed_evaluating(learner, part)
     embedded = time.perf_counter()
     if (teaching := Teaching.of(session.learner)) is not None:
         teaching.features(session.embedder, part)
         teacher = time.perf_counter() - embedded
     image, width = (embedded - began) / len(part), learner.encoder.width
-    return Pace(step, image, teacher / len(part), modes=1 if same else 2, width=width)
+    return Pace(step, image, teacher / len(part), modes=1 if same else 2, width=width, on_gpu=on_gpu)
 
 
 def _with_files(pace: Pace, files: Part, session: Session) -> Pace:

@@ -10,7 +10,7 @@ from datetime import datetime, timedelta
 from typing import Any
 
 from stopgrad._utils.progress import clock
-from stopgrad.config.auto import HARDER, ONE_CORE
+from stopgrad.config.auto import HARDER, SPEED_RUNS
 from stopgrad.config.schema import RunSettings, apply_changes
 from stopgrad.data.augment.geometry import MIDDLE, RandomMiddleCrop
 from stopgrad.data.describe import describe, with_crop_notes
@@ -30,6 +30,8 @@ PROBING = 0.5
 """Largest share of its time that a training gives up for these. Beyond it, the run takes longer."""
 PAIR = 1.5e-8
 """Time to compare two vectors in the search for neighbours."""
+ON_GPU = {"rest": 0.5, "probes": 0.3, "pair": 0.02}
+"""Shares of these times that are left if a GPU does the arithmetic."""
 SHOWN = 5000
 """Maximum number of test images in `evaluation.npz`."""
 CALIBRATED = 256
@@ -58,6 +60,7 @@ class Pace:
         load: time for each image to decode the files before the first step, into memory or the cache.
         read: time to decode an image that is kept in neither. ``step`` includes that of its batch.
         width: number of the encoder's features.
+        on_gpu: whether an NVIDIA GPU searches the neighbours and fits the probes.
     """
 
     step: float
@@ -67,6 +70,11 @@ class Pace:
     load: float = 0.0
     read: float = 0.0
     width: int = 0
+    on_gpu: bool = False
+
+    def share(self, work: str) -> float:
+        """Return the share of a CPU's time that one of the kinds of work in `ON_GPU` takes here."""
+        return ON_GPU[work] if self.on_gpu else 1.0
 
 
 @dataclass(frozen=True)
@@ -229,7 +237,7 @@ class Plan:
         """Time that the linear probes need for more than `FEW_CLASSES`. Small classes take less."""
         full_classes = min(self.classes, self.searched / LABELS_A_CLASS)
         needed = self.encoders * max(0, full_classes - FEW_CLASSES) * self.pace.width * CLASS
-        return min(needed, self.most_probing)
+        return min(needed * self.pace.share("probes"), self.most_probing)
 
     def _within(self, seconds: float) -> "Plan":
         """Return the plan with only as much `probing` as a training within ``seconds`` makes room for."""
@@ -254,7 +262,8 @@ class Plan:
             passes * self.pace.image + self.pace.read
         )
         return (
-            self.encoders * (REST + self.labelled * PROBES)
+            self.encoders
+            * (REST * self.pace.share("rest") + self.labelled * PROBES * self.pace.share("probes"))
             + self.probing
             + self.comparison
             + measured
@@ -267,7 +276,8 @@ class Plan:
     def comparing(self) -> float:
         """Time to compare one training image with all held-out images, for all encoders and the teacher."""
         held_out = self.validated + self.tested
-        return self.labelled * (self.encoders + self.evaluates_teacher) * held_out * PAIR
+        pair = PAIR * self.pace.share("pair")
+        return self.labelled * (self.encoders + self.evaluates_teacher) * held_out * pair
 
     @property
     def evaluation(self) -> float:
@@ -306,7 +316,7 @@ class Plan:
         left = TARGET * seconds - self.spent - self.first_look
         exact = (left - self.asking - self.evaluation) / self.epoch
         # a shorter run uses fewer images instead, which saves time if a teacher has to see each of them
-        fewest = 1 if self.settings.has_start or self.settings.recipe == ONE_CORE else 3
+        fewest = 1 if self.settings.has_start or self.settings.recipe in SPEED_RUNS else 3
         if exact >= fewest:
             if exact >= SEVERAL or (epochs := round(exact)) <= exact:
                 return {"epochs": int(exact)}
@@ -360,7 +370,7 @@ class Plan:
         yield from self._about_the_rim()
         if own.frozen_stages and not own.has_start:
             yield "the frozen stages keep their random weights; to train them, add --set frozen_stages=0"
-        is_harder = (own.recipe, own.views) == (ONE_CORE, HARDER)
+        is_harder = own.recipe in SPEED_RUNS and own.views == HARDER
         if (is_harder or own.views in ("moderate", "reduced")) and own.data.count == 3:
             yield "colour counts less than shape; if colour matters, add --set views=mild"
         if teacher is not None and teacher.name == PATCHES and teacher.solved and teacher.centre:

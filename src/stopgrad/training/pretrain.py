@@ -11,7 +11,7 @@ from typing import Any
 from torch import nn
 
 from stopgrad._utils.progress import display, phase
-from stopgrad.config.auto import AMPLE, ONE_CORE, narrower
+from stopgrad.config.auto import AMPLE, SPEED_RUNS, narrower
 from stopgrad.config.machine import describe_device, resolve_device, resolve_precision, resolve_threads
 from stopgrad.config.parse import merge, read_yaml
 from stopgrad.config.schema import RunSettings, apply_changes, validate
@@ -146,7 +146,7 @@ def _for_work(
     if again is None or not work or settings.work is not None:
         return settings, again
     chosen = again({"work": work})
-    if work < AMPLE and chosen.recipe != ONE_CORE:  # nothing else depends on so little
+    if work < AMPLE and chosen.recipe not in SPEED_RUNS:  # nothing else depends on so little
         return settings, again
     return complete(chosen), lambda changes: again({"work": work, **changes})
 
@@ -176,10 +176,10 @@ def prepare(
         own = complete(again(more) if again else apply_changes(settings, more))
         return own.but(data=own.data.but(opened=settings.data.opened))
 
-    if settings.recipe == ONE_CORE:
-        changes |= {"recipe": ONE_CORE}
+    if settings.recipe in SPEED_RUNS:
+        changes |= {"recipe": settings.recipe}
         if (name := narrower(settings.encoder.name, changed(changes).encoder.name)) is not None:
-            smaller = changed({"recipe": ONE_CORE, "encoder": {"name": name}})
+            smaller = changed({"recipe": settings.recipe, "encoder": {"name": name}})
             return prepare(smaller, fabric, seconds, again, module)
         changes |= {"encoder": {"name": settings.encoder.name}}  # the speed was measured for this one
     fitted = changed(changes)
@@ -235,7 +235,7 @@ def _run(
         warnings = []
         loss, diverged_at, failure = train_to_end(trainer)
         if failure is None or not trainer.rescuable(failure):
-            compiled = None if trainer.compiled is None else trainer.compiled.mode
+            compiled = None if trainer.step.compiled is None else trainer.step.compiled.mode
             return finish(
                 session, folder, loss=loss, diverged_at=diverged_at, compiled=compiled, comparison=comparison
             )

@@ -106,13 +106,13 @@ class Session:
             )
         return cls(settings, fabric, dataset, facts, views, learner, embedder, start, module=module)
 
-    def batches(self, each: Callable[..., Any] = map) -> Batches:
-        """Create the batches of training images for this rank."""
+    def batches(self, each: Callable[..., Any] = map, room: float = 0) -> Batches:
+        """Create the batches of training images for this rank; see `Batches` for the arguments."""
         settings, fabric = self.settings, self.fabric
         return Batches(
             self.dataset.train, self.views, settings.batch_size, seed=settings.seed, rank=fabric.global_rank,
             world=fabric.world_size, device=fabric.device, workers=settings.data.workers, map_views=each,
-            count=settings.views_per_image,
+            count=settings.views_per_image, room=room,
         )  # fmt: skip
 
     def untrained(self) -> Learner:

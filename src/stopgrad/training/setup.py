@@ -22,8 +22,9 @@ from stopgrad.starting_weights import save_start
 from stopgrad.stored.checkpoint import Checkpoint
 from stopgrad.stored.run import Run, RunFolder
 from stopgrad.training.batch_norm import join_batch_norm
-from stopgrad.training.batch_parts import advice, fitting_parts
-from stopgrad.training.compiled import Compiled
+from stopgrad.training.batch_parts import advice, fitting_parts, spare_memory
+from stopgrad.training.chores import Chore
+from stopgrad.training.compiled import Compiled, compile_mode, is_recorded
 from stopgrad.training.distributed import settle_buckets
 from stopgrad.training.dropout import join_dropout
 from stopgrad.training.metrics_log import MetricsLog
@@ -33,6 +34,7 @@ from stopgrad.training.recovery import rescuable
 from stopgrad.training.session import Session
 from stopgrad.training.side_by_side import SideBySide, TwoThreads, runs_side_by_side
 from stopgrad.training.state import TrainState
+from stopgrad.training.step import Step
 from stopgrad.training.teacher import Teaching, fill_teacher
 from stopgrad.training.trainer import Trainer
 from stopgrad.training.validation import evaluator
@@ -52,12 +54,26 @@ def build_trainer(
         session.calibrate(learner)  # for the evaluation before the first step
     threads = TwoThreads() if runs_side_by_side(settings, fabric) else None
     each = map if threads is None else threads.map
-    batches, state = session.batches(each), _state(session, each)
+    state = _state(session, each)
+    batches = session.batches(each, spare_memory(session))
     monitor = Monitor(every=1, facts={**facts_of(settings), "settings": settings.model_dump(mode="json")})
     if checkpoint is not None:
         assert folder is not None
         _restore(state, monitor, folder, checkpoint)
     taught = _prepare_teacher(session, fresh and not only_speed)
+    progress = Progress(state.length.last or settings.epochs * len(batches), done=state.step)
+    step = Step(
+        settings=settings,
+        fabric=fabric,
+        state=state,
+        normalise=session.embedder.normalise,
+        side_by_side=None if threads is None else SideBySide(learner, fabric, threads),
+        records=is_recorded(settings, fabric),
+        warns=folder is not None,
+    )
+    if (mode := compile_mode(session, step.parts, only_speed)) != "none":
+        step.compiled = Compiled(learner, mode, fabric, progress, step.records)
+    wait = torch.cuda.synchronize if fabric.device.type == "cuda" else None
     trainer = Trainer(
         settings=settings,
         facts=session.facts,
@@ -65,12 +81,14 @@ def build_trainer(
         folder=folder,
         state=state,
         batches=batches,
-        normalise=session.embedder.normalise,
+        step=step,
         evaluate=evaluator(session, state),
         conclude=lambda: session.solve(learner),
         monitor=monitor,
-        progress=Progress(state.length.last or settings.epochs * len(batches), done=state.step),
-        side_by_side=None if threads is None else SideBySide(learner, fabric, threads),
+        progress=progress,
+        reading=Chore(wait),
+        saving=Chore(wait),
+        evaluating=Chore(wait),
         saved_step=state.step,
     )
     if folder is not None:
@@ -83,13 +101,8 @@ def build_trainer(
             trainer.metrics = MetricsLog(folder, -1 if fresh else state.step)
             trainer.metrics.start(state.step, trainer.epoch, facts_of(settings) | of_images)
         trainer.rescuable = rescuable(session, folder)
-        if trainer.parts > settings.accumulate and fabric.is_global_zero:
-            warn(f"to fit the memory, {advice(settings.batch_size // fabric.world_size, trainer.parts)}")
-    if settings.compile != "none":
-        no_graphs = fabric.device.type == "cuda" and trainer.parts > 1  # see `check_compile`
-        trainer.compiled = Compiled(
-            learner, "default" if no_graphs else settings.compile, fabric, trainer.progress
-        )
+        if step.parts > settings.accumulate and fabric.is_global_zero:
+            warn(f"to fit the memory, {advice(settings.batch_size // fabric.world_size, step.parts)}")
     return trainer
 
 

@@ -32,7 +32,7 @@ def runs_side_by_side(settings: RunSettings, fabric: Fabric) -> bool:
     networks in two threads have crashed the process (PyTorch 2.15). The views of an `Expectation` need no
     gradients.
     """
-    eager = settings.compile == "none"
+    eager = settings.compile in ("auto", "none") and settings.view_passes == "separate"
     alone = eager and fabric.device.type == "cpu" and fabric.world_size == 1 and settings.threads == 1
     method, name = settings.full_method, settings.encoder.name
     calls_predictor = isinstance(method, Method) and method.calls_predictor

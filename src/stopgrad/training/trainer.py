@@ -7,7 +7,6 @@ import signal
 import statistics
 import time
 from collections.abc import Callable, Iterator
-from contextlib import nullcontext
 from dataclasses import dataclass, field
 from itertools import count, pairwise
 from typing import Any
@@ -15,9 +14,8 @@ from typing import Any
 import torch
 from torch import Tensor, nn
 
-from stopgrad._utils.devices import is_out_of_memory, release_memory
 from stopgrad._utils.files import whole_file
-from stopgrad._utils.progress import phase, warn
+from stopgrad._utils.progress import phase
 from stopgrad._utils.ranks import all_gather_with_grad
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.batches import Batch, Batches
@@ -25,8 +23,6 @@ from stopgrad.diagnostics.attached import EVALUATED
 from stopgrad.diagnostics.diagnosis import COLLAPSES, Diagnosis, Reading
 from stopgrad.diagnostics.monitor import Monitor
 from stopgrad.diagnostics.submodules import mode
-from stopgrad.errors import UsageError
-from stopgrad.evaluation import online_probe
 from stopgrad.methods.method import Nodes, SiameseLearner
 from stopgrad.methods.precision import threads_of_an_operation
 from stopgrad.runs.build import DataFacts
@@ -36,19 +32,18 @@ from stopgrad.runs.signals import noted_signals
 from stopgrad.starting_weights import save_start
 from stopgrad.stored.checkpoint import save_checkpoint
 from stopgrad.stored.run import COMPARED, Run, RunFolder, changes_since
-from stopgrad.training.batch_parts import advice, possible_parts
-from stopgrad.training.compiled import Compiled
+from stopgrad.training.chores import Chore
 from stopgrad.training.metrics_log import MetricsLog
-from stopgrad.training.optimizer import set_learning_rate
 from stopgrad.training.plan import TimeLimit
 from stopgrad.training.progress import Progress
-from stopgrad.training.side_by_side import SideBySide
+from stopgrad.training.recorded import WARM_UP
 from stopgrad.training.state import TrainState
+from stopgrad.training.step import Step
 
 log = logging.getLogger(__name__)
 
 LOG_EVERY = 20
-"""Optimiser steps between two step rows of the log."""
+"""Optimiser steps between two step rows of the log. A GPU leaves most of them out, see `Chore`."""
 TRIED, FEW_TRIED = 16, 3
 """Maximum number of steps for measuring the speed, and the number after which `TRIED_SECONDS` applies."""
 TRIED_SECONDS, SLOW_SECONDS = 1.5, 12.0
@@ -98,14 +93,15 @@ class Trainer:
     folder: RunFolder | None
     state: TrainState
     batches: Batches
-    normalise: Callable[[Tensor], Tensor]
+    step: Step
     evaluate: Callable[[], dict[str, Any]]
     conclude: Callable[[], object] = lambda: None
     metrics: MetricsLog | None = None
     progress: Progress
     monitor: Monitor
-    side_by_side: SideBySide | None = None
-    compiled: Compiled | None = None
+    reading: Chore = field(default_factory=Chore)
+    saving: Chore = field(default_factory=Chore)
+    evaluating: Chore = field(default_factory=Chore)
     saved_step: int = 0
     rescuable: Callable[[Diagnosis], bool] = lambda found: False
     limit: TimeLimit | None = None
@@ -118,11 +114,6 @@ class Trainer:
     def total(self) -> int:
         """Optimiser steps of the whole run: those of all epochs, unless their number has changed since."""
         return self.state.length.last or self._planned_steps
-
-    @property
-    def parts(self) -> int:
-        """Number of parts in which a batch is computed."""
-        return max(self.settings.accumulate, self.state.parts)
 
     @property
     def epoch(self) -> float:
@@ -146,13 +137,17 @@ class Trainer:
             Collapsed: after a failure, if the settings ask to stop or to rescue the run, once a checkpoint is
                 written.
         """
+        started = time.perf_counter()
         if self.state.step == 0:
             self._write_epoch_row(loss=None)
         self._began = time.monotonic(), self.state.step
         self.progress.skip_time()
-        with self.progress.shown(), noted_signals() as asked:
+        with self.progress.shown(), noted_signals() as asked, self.step.replaying():
+            first = self.state.step
             saved_at = time.perf_counter()
             for _ in self.steps():
+                if self.state.step == first + WARM_UP + 1 and self.fabric.device.type == "cuda":
+                    self._began = time.monotonic(), self.state.step  # compiling and recording are over
                 # with several processes every check costs a message, so they check every `LOG_EVERY` steps
                 checks = self.fabric.world_size == 1 or self.state.step % LOG_EVERY == 0
                 due = time.perf_counter() - saved_at > 60 * self.settings.checkpoint_minutes
@@ -161,15 +156,19 @@ class Trainer:
                     self._adapt_within_epoch()
                 if ended:
                     self.end_epoch()
-                elif checks and self._anybody(asked or due):
+                if (ended or checks) and self.saved_step < self.state.step and self._anybody(asked or due):
                     self.save()
-                else:
+                if self.saved_step < self.state.step:
                     continue
                 saved_at = time.perf_counter()
                 if self._anybody(asked):
                     raise Interrupted(asked[0] if asked else signal.SIGTERM, self.state.step)
                 if ended:
                     self.judge()
+        log.info(
+            "of %.1f s in the training loop, readings took %.1f s, checkpoints %.1f s and evaluations %.1f s",
+            time.perf_counter() - started, self.reading.seconds, self.saving.seconds, self.evaluating.seconds,
+        )  # fmt: skip
         return self.state.epoch_loss
 
     def steps(self, most: int | None = None) -> Iterator[Nodes]:
@@ -193,8 +192,9 @@ class Trainer:
                 for batch in self.batches.epoch(epoch, done):
                     nodes, lr = self._step(batch)
                     ended = self.epoch_ended
-                    if ended or self.state.step % LOG_EVERY == 0:
-                        self._write_step_row(nodes, self._read(nodes, batch, lr), lr)
+                    if self._is_read():
+                        with self.reading.done():
+                            self._write_step_row(nodes, self._read(nodes, batch, lr), lr)
                     if self.state.step == min(asked, self.total):
                         break
                     if not ended:
@@ -202,7 +202,7 @@ class Trainer:
             yield nodes  # what follows an epoch or the last step has the caller's number of threads
 
     def end_epoch(self) -> None:
-        """Evaluate, write the row of the epoch that has just ended, and save."""
+        """Evaluate, write the row of the epoch that has just ended, and save if it is due."""
         self._check_finite()
         steps = (self.state.step - 1) % len(self.batches) + 1
         self.state.epoch_loss = float(self._all(self.state.loss_sum).mean()) / steps
@@ -214,11 +214,17 @@ class Trainer:
         self._adapt_length()
         if self.state.step == self.total and self.monitor.verdict().verdict not in COLLAPSES:
             self.conclude()
-        self.save()
+        # a verdict that stops or rescues the run needs the checkpoint, and so do the best weights so far
+        is_needed = self.settings.on_collapse != "warn" or (self.settings.has_start and self._is_evaluated())
+        if is_needed or self.state.step == self.total or self._is_due(self.saving):
+            with self.saving.done():
+                self.save()
 
     def pace(self) -> float:
         """Measure the seconds per training step with real steps. Weights change, but no file is written."""
         self.state.learner.train()
+        if self.fabric.device.type == "cuda":
+            return self._pace_on_gpu()
         ended: list[float] = []
         with threads_of_an_operation(self.settings.threads):
             for batch in (batch for epoch in count() for batch in self.batches.epoch(epoch)):
@@ -233,6 +239,17 @@ class Trainer:
                     break
         self.batches.close()
         return statistics.median(after - before for before, after in pairwise(ended))
+
+    def _pace_on_gpu(self) -> float:
+        """Repeat one batch, and wait only at the end: a training makes its views for many steps at once."""
+        batch = next(self.batches.epoch(0))
+        self.batches.close()
+        with self.step.replaying():
+            for steps in (WARM_UP + 1, TRIED):
+                began = time.perf_counter()
+                losses = [self._step(batch)[0].loss for _ in range(steps)]
+                float(losses[-1])  # waits
+        return (time.perf_counter() - began) / TRIED
 
     def checkpoint(self) -> dict[str, Any]:
         """Return the entries of a `Checkpoint` at this step."""
@@ -256,6 +273,20 @@ class Trainer:
     @property
     def _planned_steps(self) -> int:
         return self.settings.epochs * len(self.batches)
+
+    def _is_due(self, chore: Chore) -> bool:
+        return chore.wait is None or self._anybody(chore.due)
+
+    def _is_evaluated(self) -> bool:
+        """Whether an epoch has just ended that is evaluated."""
+        is_last, every = self.state.step == self.total, self.settings.evaluation.every
+        return is_last or self.state.step % (every * len(self.batches)) == 0
+
+    def _is_read(self) -> bool:
+        """Whether the monitor reads the step just done. An evaluation adds its figures to that reading."""
+        if self._is_evaluated():
+            return True
+        return (self.epoch_ended or self.state.step % LOG_EVERY == 0) and self._is_due(self.reading)
 
     def _planned_step(self) -> float:
         """The step of the planned run whose schedules belong to the current one."""
@@ -289,7 +320,7 @@ class Trainer:
         now, step = time.monotonic(), self.state.step
         timed, left = step - self._began[1], self.total - step
         # the first steps after a resume are slow
-        if self.limit is None or (self.longest is not None and timed < LOG_EVERY):
+        if self.limit is None or not timed or (self.longest is not None and timed < LOG_EVERY):
             return self.total
         fitting = self.limit.steps(now, left, (now - self._began[0]) / timed)
         if self.longest is not None:
@@ -307,62 +338,20 @@ class Trainer:
             self.progress.end_at(last)
 
     def _step(self, batch: Batch) -> tuple[Nodes, float]:
-        """One optimiser step over all accumulated parts of a batch."""
-        state, settings = self.state, self.settings
-        factor = self._rate_factor()
-        lr = set_learning_rate(state.optimizer, factor)
-        rows = self._gradients(batch)
-        if settings.optimizer.clip is not None:
-            self.fabric.clip_gradients(
-                state.learner, state.optimizer, max_norm=settings.optimizer.clip, error_if_nonfinite=False
-            )
-        state.optimizer.step()
-        state.optimizer.zero_grad(set_to_none=True)
-        nodes = rows[0] if len(rows) == 1 else _join(rows)
-        state.record(nodes.loss)
-        state.step += 1
-        state.bare_learner.after_step(nodes, self._planned_step() / self._planned_steps)
-        self._train_probe(nodes, batch.labels, factor)
+        """Take one optimiser step at the current place in the schedules."""
+        after = self.state.length.planned_step(self.state.step + 1, self._planned_steps)
+        taken = self.step(batch, self._rate_factor(), after / self._planned_steps)
         self.progress.advance(self.settings.batch_size)
-        return nodes, lr
-
-    def _gradients(self, batch: Batch) -> list[Nodes]:
-        """Compute the gradients of a batch. If memory runs out, do so again in more parts."""
-        while True:
-            try:
-                return self._passes(batch)
-            except (RuntimeError, MemoryError) as error:
-                more = possible_parts(len(batch.index), self.parts + 1)
-                if not is_out_of_memory(error) or not more:
-                    raise
-                if self.fabric.world_size > 1:  # the other processes are in the middle of this step
-                    raise UsageError(
-                        f"out of memory in process {self.fabric.global_rank}; start the job again with "
-                        f"--resume --set accumulate={more[0]}"
-                    ) from error
-            self.state.optimizer.zero_grad(set_to_none=True)
-            release_memory(self.fabric.device)
-            self.state.parts, self.compiled = more[0], None  # it was compiled for the larger parts
-            if self.folder is not None:
-                warn(f"out of memory: {advice(len(batch.index), self.parts)}")
-
-    def _passes(self, batch: Batch) -> list[Nodes]:
-        parts = self.parts
-        views = [self.normalise(view).chunk(parts) for view in batch.views]
-        labels = batch.labels.chunk(parts) if batch.labels is not None else [None] * parts
-        indices = batch.index.chunk(parts)
-        rows = []
-        for i, own in enumerate(zip(*views, strict=True)):
-            rows.append(self._pass(own, labels[i], indices[i], last=i == parts - 1))
-        return rows
+        return taken
 
     def _read(self, nodes: Nodes, batch: Batch, lr: float) -> Reading:
         """Return the monitor's reading of the step just done. It is the same on all ranks."""
         learner = self.state.bare_learner
         seen = nn.Sequential(learner.encoder, learner.projector)
         with mode(seen, training=False), torch.no_grad(), self.fabric.autocast():
-            images = self.normalise(batch.views[0][:EVALUATED])
-            z_eval = torch.cat([seen(part) for part in images.split(max(1, len(batch.index) // self.parts))])
+            images = self.step.normalise(batch.views[0][:EVALUATED])
+            parts = images.split(max(1, len(batch.index) // self.step.parts))
+            z_eval = torch.cat([seen(part) for part in parts])
         online: nn.Module = seen
         target = None
         if isinstance(learner, SiameseLearner) and learner.target.follows:
@@ -391,25 +380,6 @@ class Trainer:
             raise Collapsed(found, self.state.step)
         log.warning("%s", found.advice())
 
-    def _pass(self, views: tuple[Tensor, ...], labels: Tensor | None, indices: Tensor, last: bool) -> Nodes:
-        """Run forward and backward pass over one accumulated part; return the nodes without their graph."""
-        parts = self.parts
-        if self.side_by_side is not None:
-            return _detached(self.side_by_side(views, labels, parts, indices))
-        compiled = nullcontext() if self.compiled is None else self.compiled.in_place(views, labels, indices)
-        with compiled, self.fabric.no_backward_sync(self.state.learner, enabled=not last):
-            nodes: Nodes = self.state.learner(views, labels, indices)
-            self.fabric.backward(nodes.loss / parts)
-        return _detached(nodes)
-
-    def _train_probe(self, nodes: Nodes, labels: Tensor | None, factor: float) -> None:
-        state = self.state
-        if state.probe is None or state.probe_optimizer is None or labels is None:
-            return
-        if (peak := self.settings.evaluation.online_lr) is not None:
-            state.probe_optimizer.param_groups[0]["lr"] = peak * factor
-        online_probe.train_step(state.probe, state.probe_optimizer, nodes.h, labels, self.fabric.backward)
-
     def _write_step_row(self, nodes: Nodes, reading: Reading, lr: float) -> None:
         self._check_finite()
         if self.metrics is None:
@@ -432,9 +402,10 @@ class Trainer:
     def _write_epoch_row(self, loss: float | None) -> None:
         epoch = int(self.epoch) if self.epoch.is_integer() else round(self.epoch, 2)
         row: dict[str, Any] = {"kind": "epoch", "step": self.state.step, "epoch": epoch, "loss": loss}
-        if epoch % self.settings.evaluation.every == 0 or self.state.step == self.total:
+        if self._is_evaluated():
             before = "the starting weights" if self.settings.has_start else "the untrained encoder"
-            with phase("Evaluating" if epoch else f"Evaluating {before}", kept=epoch == 0):
+            title = "Evaluating" if epoch else f"Evaluating {before}"
+            with phase(title, kept=epoch == 0), self.evaluating.done():
                 row |= self._evaluate(epoch)
             trim_heap()
         if self.metrics is None:
@@ -443,7 +414,8 @@ class Trainer:
         if self.settings.has_start and self.state.step > 0:
             self._compare_with_start(epoch)
         self.progress.show({**row, **row.get("z", {})})
-        self.progress.skip_time()
+        if self._is_evaluated() or self.reading.wait is None:  # else the next reading times this epoch too
+            self.progress.skip_time()
 
     def _evaluate(self, epoch: float) -> dict[str, Any]:
         row = self.evaluate()
@@ -488,18 +460,3 @@ class Trainer:
     def _all(self, value: Tensor) -> Tensor:
         """Gather a scalar from all ranks, (world,)."""
         return all_gather_with_grad(value.reshape(1))
-
-
-def _detached(nodes: Nodes) -> Nodes:
-    """Return the nodes without their graph and in float32, whatever the training precision."""
-    h, z, p, t = (tuple(x.detach().float() for x in row) for row in (nodes.h, nodes.z, nodes.p, nodes.t))
-    return Nodes(nodes.loss.detach(), h, z, p, t, nodes.indices)
-
-
-def _join(rows: list[Nodes]) -> Nodes:
-    """Join the nodes of accumulated parts to those of the whole batch."""
-    loss = torch.stack([nodes.loss for nodes in rows]).mean()
-    columns = zip(*((nodes.h, nodes.z, nodes.p, nodes.t) for nodes in rows), strict=True)
-    h, z, p, t = (tuple(torch.cat(views) for views in zip(*column, strict=True)) for column in columns)
-    indices = [nodes.indices for nodes in rows if nodes.indices is not None]
-    return Nodes(loss, h, z, p, t, torch.cat(indices) if indices else None)

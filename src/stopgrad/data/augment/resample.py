@@ -7,6 +7,8 @@ import torch
 from torch import Tensor
 from torch.nn.functional import grid_sample
 
+from stopgrad._utils.devices import send
+
 
 def centres(start: Tensor, length: Tensor, target: int, mirror: Tensor) -> Tensor:
     """Return the positions (B, S) of S target pixels in a crop of ``length`` pixels from ``start`` on.
@@ -86,6 +88,6 @@ def affine(images: Tensor, matrix: Tensor, *, padding: str) -> Tensor:
     y = torch.arange(height, device=images.device, dtype=images.dtype) - (height - 1) / 2
     ones = torch.ones(height, width, device=images.device, dtype=images.dtype)
     points = torch.stack([x.expand(height, width), y.unsqueeze(1).expand(height, width), ones]).view(3, -1)
-    half = torch.tensor([[width / 2], [height / 2]], device=images.device, dtype=images.dtype)
+    half = send(torch.tensor([[width / 2], [height / 2]], dtype=images.dtype), images.device)
     grid = ((matrix / half) @ points).transpose(1, 2).reshape(-1, height, width, 2)
     return grid_sample(images, grid, mode="bilinear", padding_mode=padding, align_corners=False)

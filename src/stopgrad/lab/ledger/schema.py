@@ -142,6 +142,8 @@ class Trial:
             from stopgrad.config.resolve import resolve
 
             settings = resolve(self.arguments).model_dump(mode="json", exclude={"recipe"})
+            if settings["compile"] == "auto":  # it chooses only how the same steps are launched
+                settings["compile"] = "none"
             spec = {"kind": self.kind, "settings": _anywhere(settings)}
             used = {f"{name}.{part.get('kind')}" for name, part in settings.items() if isinstance(part, dict)}
         if revised := used & REVISIONS.keys():

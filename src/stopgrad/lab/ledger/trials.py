@@ -69,7 +69,7 @@ def train(
 
 
 def as_begun(settings: "RunSettings", kept: Path | None) -> "RunSettings":
-    """Replace "auto" in precision and threads by the values of the stopped run in ``kept``, if there is one.
+    """Replace "auto" in precision, threads and compile by the values of any stopped run in ``kept``.
 
     A trial may resume on another kind of GPU, which would choose other values. It also keeps its
     ``data.rules``, which a later release may have raised.
@@ -78,7 +78,7 @@ def as_begun(settings: "RunSettings", kept: Path | None) -> "RunSettings":
     from stopgrad.config.schema import validate
     from stopgrad.stored.run import RunFolder
 
-    automatic = [name for name in ("precision", "threads") if getattr(settings, name) == "auto"]
+    automatic = [name for name in ("precision", "threads", "compile") if getattr(settings, name) == "auto"]
     if kept is None or not RunFolder(kept).config.exists():
         return settings
     before = validate(read_yaml(RunFolder(kept).config))

@@ -3,11 +3,11 @@
 Legend: B is the batch size, D the width, V the number of views, M the number of directions.
 """
 
-from typing import ClassVar, Literal
+from typing import Any, ClassVar, Literal
 
 import torch
 from pydantic import Field
-from torch import Tensor
+from torch import Tensor, nn
 
 from stopgrad._utils.devices import send
 from stopgrad.diagnostics import unit
@@ -74,3 +74,43 @@ class SigReg(BatchLoss):
             "/ 2, V the number of views, e the batch's Epps-Pulley statistic against N(0, 1), mean over "
             f"{self.directions} random directions"
         )
+
+
+class _Drawn(SigReg):
+    """SIGReg along directions that are on the device already."""
+
+    source: Any
+
+    def draw(self, width: int) -> Tensor:
+        drawn: Tensor = self.source.drawn
+        return drawn
+
+
+class Directions(nn.Module):
+    """The directions of a training's current step. The number of finished steps is saved with the weights.
+
+    They are drawn after each step, so that the loss itself needs nothing from the CPU.
+    """
+
+    drawn: Tensor
+
+    def __init__(self, settings: SigReg, width: int) -> None:
+        super().__init__()
+        self.settings, self.count = settings, 0
+        self.register_buffer("drawn", settings.draw(width), persistent=False)
+        self.distance: SigReg = _Drawn(**dict(settings), source=self)
+
+    def advance(self) -> None:
+        """Go on to the next step."""
+        self._draw_for(self.count + 1)
+
+    def get_extra_state(self) -> Tensor:
+        return torch.tensor(self.count)
+
+    def set_extra_state(self, state: Tensor) -> None:
+        self._draw_for(int(state))
+
+    def _draw_for(self, count: int) -> None:
+        self.count = count
+        drawn = self.settings.but(seed=self.settings.seed + count).draw(self.drawn.shape[1])
+        self.drawn.copy_(send(drawn, self.drawn.device))

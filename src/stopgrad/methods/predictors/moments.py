@@ -3,7 +3,7 @@
 Legend: B batch of one process, D width of the projection, V views.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Annotated, Literal
 
 import torch
@@ -11,6 +11,7 @@ from pydantic import Field
 from torch import Tensor, nn
 
 from stopgrad._utils.ranks import joint_means
+from stopgrad.diagnostics.spread import double
 from stopgrad.methods.precision import at_least_float32
 
 Rho = Annotated[float, Field(ge=0, lt=1)] | Literal["mean"]
@@ -79,6 +80,30 @@ class DebiasedMoments(Moments):
 
     The first batch then counts no more than the following ones, which matters if rho is near 1.
     """
+
+    counted: Tensor
+    """``steps`` on the device. A CUDA graph would keep the number that Python had when it was recorded."""
+
+    def __init__(self, rho: float | Literal["mean"], **shapes: tuple[int, ...]):
+        super().__init__(rho, **shapes)
+        self.register_buffer("counted", torch.tensor(0), persistent=False)
+
+    def update(self, count: int, **sums: Tensor) -> None:
+        super().update(count, **sums)
+        self.counted.fill_(self.steps)
+
+    def set_extra_state(self, state: Tensor) -> None:
+        super().set_extra_state(state)
+        self.counted.fill_(self.steps)
+
+    def updated(
+        self, averages: Mapping[str, Tensor], step: Tensor, count: int, **sums: Tensor
+    ) -> dict[str, Tensor]:
+        """Return what `update` number ``step`` would make of ``averages``. The module stays as it is."""
+        exact = double(step)
+        fresh = 1 / exact if self.rho == "mean" else (1 - self.rho) / (1 - self.rho**exact)
+        pairs = ((name, averages[name], mean) for name, mean in joint_means(sums, count).items())
+        return {name: old.lerp(mean.to(old.dtype), fresh.to(old)) for name, old, mean in pairs}
 
     def _weight_of_newest(self, rho: float) -> float:
         return (1 - rho) / (1 - rho**self.steps)

@@ -4,8 +4,7 @@ Legend: B batch, D width of the projection, V views, Fhat (D, D) the average of 
 s_j its eigenvalues and s_max the largest of them.
 """
 
-from collections.abc import Sequence
-from copy import deepcopy
+from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar, Literal, Self
 
 import torch
@@ -15,7 +14,7 @@ from torch import Tensor
 from stopgrad.methods.precision import eigenvectors, full_precision, one_thread
 from stopgrad.methods.predictors.moments import DebiasedMoments, Moments, Rho, joined
 from stopgrad.methods.predictors.predictor import ClosedForm, PredictorOptions
-from stopgrad.methods.predictors.square_root import square_root, top_eigenvalue
+from stopgrad.methods.predictors.square_root import at_least, square_root, top_eigenvalue
 
 FLOOR = 1e-4
 
@@ -45,23 +44,27 @@ class SpectralRule(PredictorOptions):
     """Smallest allowed eigenvalue of W_p; smaller ones are raised to it."""
     solver: Literal["auto", "eigh", "products"] = "auto"
     """How W_p is computed. eigh: by an eigendecomposition. products: by matrix products, which needs
-    settings that never clip an eigenvalue (exponent 0.5 or 1, offset at most 0, floor out of reach). auto:
-    products if possible and faster, otherwise eigh (`benchmarks/training/predictor.py`)."""
+    an exponent of 0.5 or 1 and an offset of at most 0. auto: products if possible and faster, otherwise eigh
+    (`benchmarks/training/predictor.py`). With eigh, each step waits for a GPU."""
 
     @model_validator(mode="after")
     def _check_solver(self) -> Self:
-        if self.solver == "products" and not self.unclipped:
+        if self.solver == "products" and not self.allows_products:
             raise ValueError(
-                "solver: 'products' needs exponent 0.5 or 1, offset <= 0 and a floor that no eigenvalue can "
-                "reach (eps >= floor, or floor 0); use 'auto' or 'eigh'"
+                "solver: 'products' needs exponent 0.5 or 1 and offset <= 0; use 'auto' or 'eigh'"
             )
         return self
+
+    @property
+    def allows_products(self) -> bool:
+        """Whether W_p is a square root or a multiple of a matrix, perhaps raised to the floor."""
+        return self.exponent in (0.5, 1) and self.offset <= 0
 
     @property
     def unclipped(self) -> bool:
         """Whether no spectrum can be clipped, so that W_p is a plain square root or multiple of a matrix."""
         lowest = max(-self.offset, 0) ** self.exponent + (self.eps if self.eps_form == "code" else 0)
-        return self.exponent in (0.5, 1) and self.offset <= 0 and lowest >= self.floor
+        return self.allows_products and lowest >= self.floor
 
     def weight(self, f: Tensor) -> Tensor:
         """W_p (..., D, D) for correlations F (..., D, D). A spectrum with NaN gives a weight of NaN."""
@@ -90,7 +93,9 @@ class SpectralRule(PredictorOptions):
     def _prefers_products(self, f: Tensor) -> bool:
         if self.solver != "auto":
             return self.solver == "products"
-        return self.unclipped and (f.device.type != "cpu" or (self.exponent == 1 and f.shape[-1] >= 256))
+        if f.device.type != "cpu":
+            return self.allows_products
+        return self.unclipped and self.exponent == 1 and f.shape[-1] >= 256
 
     def _by_eigenvectors(self, f: Tensor) -> Tensor:
         values, vectors = eigenvectors(f)
@@ -106,7 +111,9 @@ class SpectralRule(PredictorOptions):
             f.diagonal(dim1=-2, dim2=-1).sub_(self.offset)
         weight = f.clone() if self.exponent == 1 else square_root(f, top - self.offset)
         weight.diagonal(dim1=-2, dim2=-1).add_(eps)
-        return weight
+        if self.unclipped:
+            return weight
+        return at_least(weight, self.floor, (top - self.offset) ** self.exponent + self.eps * top)
 
 
 class Spectral(SpectralRule):
@@ -197,36 +204,35 @@ class DirectPred(ClosedForm):
     def join(self, z: Sequence[Tensor], p: Sequence[Tensor]) -> tuple[Tensor, ...]:
         if not (self.rule.before_view and self.training):
             return tuple(p)
-        moments = deepcopy(self.moments)  # only `after_step` changes the predictor: a pass may be repeated
-        predictions = []
-        for view in z:
+        moments, predictions = self.moments, []
+        assert isinstance(moments, DebiasedMoments)
+        # only `after_step` changes the predictor: a pass may be repeated
+        averages = dict(moments.named_buffers())
+        for ahead, view in enumerate(z, start=1):
             with full_precision(view.device), one_thread(self.linear.weight):
-                self._add(moments, [view])
-                weight = self._weight(moments)
+                step = moments.counted + ahead
+                averages = moments.updated(averages, step, len(view), **self._sums([view]))
+                weight = self._weight(averages, step)
             predictions.append(torch.nn.functional.linear(view, weight))
         return tuple(predictions)
 
     def observe(self, z: Sequence[Tensor], t: Sequence[Tensor]) -> None:
-        if self.rule.before_view:
-            for view in z:
-                self._add(self.moments, [view])
-        else:
-            self._add(self.moments, z)
+        for views in [[view] for view in z] if self.rule.before_view else [z]:
+            self.moments.update(sum(map(len, views)), **self._sums(views))
 
     def solve(self) -> Tensor:
-        return self._weight(self.moments)
+        return self._weight(dict(self.moments.named_buffers()), self.moments.steps)
 
-    def _add(self, moments: Moments, z: Sequence[Tensor]) -> None:
+    def _sums(self, z: Sequence[Tensor]) -> dict[str, Tensor]:
         joint = joined(z)
         sums = {"correlation": joint.T @ joint}
         if self.rule.centred:
             sums["mean"] = joint.sum(dim=0)
-        moments.update(len(joint), **sums)
+        return sums
 
-    def _weight(self, moments: Moments) -> Tensor:
-        f = moments.get_buffer("correlation")
+    def _weight(self, averages: Mapping[str, Tensor], step: Tensor | int) -> Tensor:
+        f = averages["correlation"]
         if self.rule.centred:
-            mean = moments.get_buffer("mean")
-            f = f - torch.outer(mean, mean)
+            f = f - torch.outer(averages["mean"], averages["mean"])
         weight = self.rule.weight(f)
-        return weight + self.get_buffer("skew") / moments.steps if self.rule.noise else weight
+        return weight + self.get_buffer("skew") / step if self.rule.noise else weight

@@ -31,6 +31,8 @@ MARGIN = 1 + 1e-3
 are fitted only up to this bound."""
 
 KRYLOV = 32
+SQUARED = 1024
+"""Width up to which a GPU squares the whole matrix instead: more arithmetic, in a tenth of the calls."""
 
 
 def square_root(a: Tensor, top: Tensor) -> Tensor:
@@ -56,15 +58,34 @@ def square_root(a: Tensor, top: Tensor) -> Tensor:
     return y * bound.sqrt()
 
 
+def at_least(a: Tensor, floor: float, top: Tensor) -> Tensor:
+    """Return positive semi-definite matrices (..., D, D) with their eigenvalues raised to ``floor``.
+
+    This is (A + floor I + |A - floor I|) / 2. |X| is X times its sign, which the same polynomials give, so
+    eigenvalues are wrong by at most 0.9e-4 ``top``. ``top`` (...) is as for `square_root`.
+    """
+    shifted = a.clone()
+    shifted.diagonal(dim1=-2, dim2=-1).sub_(floor)
+    sign = shifted / (MARGIN * top.clamp(min=floor))[..., None, None]
+    for constant, linear, square in QUADRATICS:
+        m = sign @ sign.mT
+        q = square * (m @ m) + linear * m
+        q.diagonal(dim1=-2, dim2=-1).add_(constant)
+        sign = q @ sign
+    return a + (shifted @ sign - shifted) / 2
+
+
 def top_eigenvalue(a: Tensor) -> Tensor:
     """Return a lower bound (...) of the largest eigenvalue of positive semi-definite matrices (..., D, D).
 
     Uses the Lanczos method on A^2. Its relative error was below 1e-3 on all spectra tried, even the flattest
     (D = 2048). If the largest eigenvalue is far above the others, the result is exact up to rounding.
     """
+    if a.device.type != "cpu" and a.shape[-1] <= SQUARED:
+        return top_by_squaring(a, 3)
     size = a.diagonal(dim1=-2, dim2=-1).sum(-1).clamp(min=torch.finfo(a.dtype).tiny)
     scaled = a / size[..., None, None]
-    return size * _top_of_tridiagonal(_lanczos(scaled, min(KRYLOV, a.shape[-1]))).clamp(min=0).sqrt()
+    return size * top_by_squaring(_lanczos(scaled, min(KRYLOV, a.shape[-1]))).clamp(min=0).sqrt()
 
 
 def _lanczos(a: Tensor, steps: int) -> Tensor:
@@ -91,15 +112,17 @@ def _lanczos(a: Tensor, steps: int) -> Tensor:
     return t
 
 
-def _top_of_tridiagonal(t: Tensor) -> Tensor:
+def top_by_squaring(t: Tensor, at_once: int = 1) -> Tensor:
     """Return the largest eigenvalue (...) of small symmetric matrices (..., k, k).
 
     They must be positive semi-definite, or nearly so. The result is the mean of the eigenvalues, weighted by
-    their 2^16th powers. It is too low by a relative error of at most ln(k) / 2^17.
+    their 2^16th powers. It is too low by a relative error of at most ln(k) / 2^17. The matrices are
+    squared ``at_once`` times between two rescalings; k^(2^at_once) must not overflow.
     """
     tiny = torch.finfo(t.dtype).tiny
     power = t
-    for _ in range(16):
-        power = power / power.abs().amax(dim=(-2, -1), keepdim=True).clamp(min=tiny)
+    for done in range(16):
+        if done % at_once == 0:
+            power = power / power.abs().amax(dim=(-2, -1), keepdim=True).clamp(min=tiny)
         power = power @ power
     return (power * t).sum(dim=(-2, -1)) / power.diagonal(dim1=-2, dim2=-1).sum(-1).clamp(min=tiny)

@@ -13,7 +13,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from stopgrad.data.batches import Batch, Batches
+from stopgrad.data.batches import Batches
 from stopgrad.data.parts import fixed_permutation
 from stopgrad.methods.method import Learner
 from stopgrad.methods.self_training import SelfTrainingLearner
@@ -44,11 +44,8 @@ class Curriculum(Batches):
         is_late = epoch * steps + torch.arange(steps) >= self.early_steps
         return (order + places * is_late[:, None])[:, self._share]
 
-    def _gather(self, index: Tensor) -> Tensor:
-        return super()._gather(self._rows[index])
-
-    def _batch(self, index: Tensor, views: tuple[Tensor, ...]) -> Batch:
-        return super()._batch(self._rows[index], views)
+    def _rows_at(self, places: Tensor) -> Tensor:
+        return self._rows[places]
 
 
 @dataclass
@@ -57,13 +54,13 @@ class FinetuneSession(Session):
 
     training_set: TrainingSet = field(init=False)
 
-    def batches(self, each: Any = map) -> Curriculum:
+    def batches(self, each: Any = map, room: float = 0) -> Curriculum:
         """Create the batches for this rank."""
         fabric = self.fabric
         return Curriculum(
             self.training_set, self.dataset.train, self.views, self.settings.batch_size,
             seed=self.settings.seed, rank=fabric.global_rank, world=fabric.world_size, device=fabric.device,
-            map_views=each, count=self.settings.views_per_image,
+            map_views=each, count=self.settings.views_per_image, room=room,
         )  # fmt: skip
 
     def solve(self, learner: Learner) -> Learner:

@@ -165,7 +165,8 @@ class FeatureTraining:
 
     @cached_property
     def _compiled(self) -> Passes | None:
-        if self.settings.compile == "none" or self.settings.epochs * self.steps_per_epoch < COMPILED_FROM:
+        is_short = self.settings.epochs * self.steps_per_epoch < COMPILED_FROM
+        if is_short or self.settings.compile in ("auto", "none"):
             return None
         index = torch.arange(self.settings.batch_size)
         views = [self.features.views[index, view] for view in range(self.learner.method.views)]

@@ -1,0 +1,113 @@
+"""Replayed steps are the plain ones. The CPU stands in for a CUDA graph, by repeating recorded operations."""
+
+from collections import Counter
+
+import pytest
+import torch
+from torch.utils._python_dispatch import TorchDispatchMode
+from torch.utils._pytree import tree_leaves, tree_map_only
+
+from stopgrad.methods.catalog import CATALOG
+from stopgrad.runs.processes import launch
+from stopgrad.training import recorded
+from stopgrad.training.pretrain import complete
+from stopgrad.training.session import Session
+from stopgrad.training.setup import build_trainer
+
+WAITING = ("_local_scalar_dense", "nonzero", "_linalg_eigh", "_linalg_check_errors", "equal")
+MAIN = ["byol", "simsiam", "directpred", "isoloss", "raft", "sigreg", "simsiam-moving-average"]
+BEFORE_VIEW = {"timing": "before-view", "eps": 0.0, "floor": 1e-3, "solver": "products", "noise": 0.1}
+
+
+class Tape(TorchDispatchMode):
+    """Notes each operation with its tensors, and with the numbers that Python gave it."""
+
+    def __init__(self):
+        super().__init__()
+        self.operations, self.calls = [], Counter()
+
+    def __torch_dispatch__(self, func, types, args=(), kwargs=None):
+        self.calls[func.overloadpacket.__name__] += 1
+        given = tree_map_only(torch.Tensor, torch.Tensor.detach, (args, kwargs or {}))
+        out = func(*args, **(kwargs or {}))
+        if not func.is_view and torch.Tag.inplace_view not in func.tags:
+            self.operations.append((func, *given, tree_map_only(torch.Tensor, torch.Tensor.detach, out)))
+        return out
+
+    @torch.no_grad()
+    def replay(self):
+        for func, args, kwargs, out in self.operations:
+            for old, new in zip(tree_leaves(out), tree_leaves(func(*args, **kwargs)), strict=True):
+                if isinstance(old, torch.Tensor) and old.data_ptr() != new.data_ptr():
+                    old.copy_(new)
+
+
+def record(function):
+    with Tape() as tape:
+        outputs = function()
+    replays = iter([lambda: None])  # unlike CUDA, recording has done the work of the first replay
+    return lambda: next(replays, tape.replay)(), outputs
+
+
+def watched(function):
+    with Tape() as tape:
+        return function(), any(tape.calls[name] for name in WAITING)
+
+
+@pytest.fixture(autouse=True)
+def _tape_for_graph(monkeypatch):
+    monkeypatch.setattr(recorded, "record", record)
+    monkeypatch.setattr(recorded, "watched", watched)
+    monkeypatch.setattr(recorded, "across_streams", lambda function, items: [*map(function, items)])
+
+
+@pytest.fixture
+def trained(brief, in_one_thread):
+    """Takes six steps. Returns the trainer, whether they were replayed, and the state after them."""
+
+    def train(records, **changes):
+        settings = complete(brief(**changes))
+        trainer = build_trainer(Session.open(settings, launch(settings)), None, None)
+        trainer.step.records = records
+        with trainer.step.replaying():
+            for epoch in range(2):
+                for batch in trainer.batches.epoch(epoch):
+                    trainer._step(batch)
+            is_replayed = trainer.step.recorded is not None and trainer.step.recorded.is_replayed
+        state = trainer.state.state_dict()
+        return is_replayed, {name: state[name] for name in ("learner", "probe", "loss_sum")}
+
+    return train
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        *(
+            pytest.param({"method": name}, id=name, marks=[] if name in MAIN else [pytest.mark.slow])
+            for name in sorted(CATALOG.keys() - {"distil", "patches", "wmse"})
+        ),
+        pytest.param({"method": "wmse", "projector": {"out": 8}}, id="wmse", marks=pytest.mark.slow),
+        pytest.param({"method": "isoloss", "predictor": BEFORE_VIEW}, id="before-view"),
+        pytest.param({"method": "byol", "target": {"schedule": "cosine"}, "accumulate": 2}, id="parts"),
+        pytest.param({"optimizer": {"name": "muon", "lr": 0.01, "clip": 0.1}}, id="muon"),
+        pytest.param({"view_count": 3, "view_passes": "joint"}, id="joint"),
+    ],
+)
+def test_replayed_steps_are_the_plain_ones(changes, trained):
+    is_replayed, found = trained(True, **changes)
+    assert is_replayed
+    torch.testing.assert_close(found, trained(False, **changes)[1], rtol=0, atol=0)
+
+
+def test_a_step_that_waits_is_not_recorded(trained):
+    changes = {"method": "isoloss", "predictor": {**BEFORE_VIEW, "solver": "eigh"}}
+    is_replayed, found = trained(True, **changes)
+    assert not is_replayed
+    torch.testing.assert_close(found, trained(False, **changes)[1], rtol=0, atol=0)
+
+
+def test_the_tape_keeps_numbers_of_python_as_a_graph_does():
+    factors = iter(range(1, 9))
+    function = recorded.Recorded(lambda x: next(factors) * x)
+    assert [float(function(torch.tensor(float(x)))) for x in (1, 1, 1, 1, 10)] == [1, 2, 3, 3, 30]
