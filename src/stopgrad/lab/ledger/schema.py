@@ -142,8 +142,6 @@ class Trial:
             from stopgrad.config.resolve import resolve
 
             settings = resolve(self.arguments).model_dump(mode="json", exclude={"recipe"})
-            if settings["compile"] == "auto":  # it chooses only how the same steps are launched
-                settings["compile"] = "none"
             spec = {"kind": self.kind, "settings": _anywhere(settings)}
             used = {f"{name}.{part.get('kind')}" for name, part in settings.items() if isinstance(part, dict)}
         if revised := used & REVISIONS.keys():
@@ -161,7 +159,12 @@ class Trial:
 
 
 def _anywhere(argument: Any) -> Any:
-    """Return an argument of a trial. From settings of a run, it removes the folder of the data."""
+    """Return an argument of a trial. From settings of a run, it removes the folder of the data.
+
+    ``compile: auto`` counts as none, because it chooses only how a GPU launches the same steps.
+    """
+    if isinstance(argument, Mapping) and argument.get("compile") == "auto":
+        argument = {**argument, "compile": "none"}
     if isinstance(argument, Mapping) and "dir" in argument.get("data", {}):
         return {**argument, "data": {**argument["data"], "dir": None}}
     return argument
