@@ -8,6 +8,7 @@ import pytest
 import torch
 
 from stopgrad.lab.ledger.rules import CONDITIONAL, FAILS, HOLDS, UNDECIDED, UNREACHABLE, All, Greater, HoldsIf
+from stopgrad.lab.ledger.scale import SCALES
 from stopgrad.lab.ledger.trials import run_trial
 from stopgrad.lab.papers.tian2021 import fig2
 from stopgrad.lab.papers.tian2021.fig5 import figure5
@@ -188,10 +189,13 @@ def test_a_rescue_can_fail_only_where_something_crashes(name, symmetric, outcome
     assert claim.rule.judge(seeded(rows, claim.seeds)).outcome == outcome
 
 
-def test_freq_5_no_better_than_freq_1_refutes_the_claim():
-    numbers = papers(TRAINED["tian2021-tbl8"])
+def test_freq_5_must_beat_freq_1_only_on_stl10_where_it_does_in_the_paper():
+    on_stl, on_cifar = (TRAINED["tian2021-tbl8"].at(SCALES[name]) for name in ("stl10", "cifar10"))
+    assert [claim.rule.judge(papers(claim)).outcome for claim in (on_stl, on_cifar)] == [HOLDS, HOLDS]
+    numbers = papers(on_stl)
     numbers["freq 5, 300 epochs"] = numbers["freq 1, 300 epochs"]
-    assert TRAINED["tian2021-tbl8"].rule.judge(numbers).outcome == FAILS
+    assert on_stl.rule.judge(numbers).outcome == FAILS
+    assert TRAINED["tian2021-tbl8"].rule.judge(papers(on_cifar)).outcome == HOLDS
 
 
 def test_directpred_may_beat_two_layers_but_not_fall_behind():

@@ -1,5 +1,7 @@
 """The reproduce command, which tests the papers' claims."""
 
+import math
+import time
 from functools import partial, reduce
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, NamedTuple
@@ -38,12 +40,28 @@ def reproduce(
             help="Number of seeds for each training. Default: as 'list' shows, or 2 with --quick.",
         ),
     ] = None,
+    arms: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--arm",
+            metavar="NAME",
+            help="Run only this variant of the experiments; wildcards work, as in '*100 epochs'. Repeat it "
+            "for several. They start seed by seed, in this order. --plan shows their names.",
+        ),
+    ] = None,
+    start_within: Annotated[
+        str | None,
+        typer.Option(
+            metavar="TIME",
+            help="Start no trial after this time, such as 90s, 20m or 2h. Running trials are finished.",
+        ),
+    ] = None,
     jobs: Annotated[
         int | None,
         typer.Option(
             min=1,
             help="Number of trials to run at the same time. Default: one for each GPU of this machine, "
-            "or 1 without a GPU and for 'headlines'.",
+            "or up to four if they are small; 1 without a GPU and for 'headlines'.",
         ),
     ] = None,
     executor: Annotated[str, typer.Option(help="What runs the trials: processes or ray.")] = "processes",
@@ -96,8 +114,8 @@ def reproduce(
         bool,
         typer.Option(
             "--plan",
-            help="Only print what would be done. On photographs and at full scale, the time is measured, "
-            "except for 'headlines'.",
+            help="Only print what would be done. The trials and their steps need no data. With the "
+            "images of --scale, their time is then measured, except for 'headlines'.",
         ),
     ] = False,
     quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
@@ -108,6 +126,9 @@ def reproduce(
     An experiment consists of trials. Finished trials are reused, also after an upgrade.
     Exit status 1 if a trial failed.
     """
+    deadline = _deadline(start_within)
+    if arms and {"merge", "pack", "table", "list"} & set(names):
+        raise UsageError("--arm: needs the names of experiments")
     if names[0] == "merge":
         if len(names) == 1 or plan or scale:
             raise UsageError("merge: takes the folders of stores, and neither --plan nor --scale")
@@ -124,7 +145,7 @@ def reproduce(
         if len(names) > 1 or quick:
             raise UsageError("table: takes no other name and not --quick; --set epochs=2 shortens it")
         asked = _scale_of_table(scale, data_dir, download, changes or [])
-        where = _Placement(jobs, executor, repeat_older)
+        where = _Placement(jobs, executor, repeat_older, deadline)
         _table(asked, changes or [], download, seeds, store, where, plan, quiet, as_json)
         return
 
@@ -155,27 +176,35 @@ def reproduce(
 
     results = TrialStore(store or DEFAULT)
     check = None
+    without_data = plan and there is not None and data_dir is None and not download
     with display(not quiet):
         if there is not None and any(experiment.trains for experiment in chosen):
-            found = there.found(download)
-            drawn = found.with_drawn_splits()
-            chosen = [_continued(e, found, drawn, results, seeds) for e in chosen]
-            check = found.check
-        trials = runner.plan(chosen, seeds, quick)
-        at_once = jobs or (1 if headlines else runner.usual_at_once(trials.values()))
+            there = there if without_data else there.found(download)
+            drawn = there.with_drawn_splits()
+            chosen = [_continued(e, there, drawn, results, seeds) for e in chosen]
+            check = there.check
+        trials = runner.plan(chosen, seeds, quick, arms or ())
+        share = executor == "processes"
+        at_once = jobs or (1 if headlines else runner.usual_at_once(trials.values(), share))
         if plan:
-            from stopgrad.lab.ledger.timing import seconds_of
-
             done = runner.stored(trials, results, repeat_older)
-            _plan(done, {} if headlines else seconds_of(done.missing, results, executor), at_once, as_json)
-            if scale == "photographs" and not as_json:
+            _plan(done, there, results, None if headlines or without_data else executor, at_once, as_json)
+            if without_data and not as_json:
+                console().print("Add --data-dir to find the stored trials on a folder, and to measure times.")
+            elif scale == "photographs" and not as_json:
                 _print_outlook([read_row(experiment, results, seeds=seeds) for experiment in chosen])
             return
         done = runner.run(
-            trials, results, at_once=at_once, executor=executor, repeat_older=repeat_older, check=check
+            trials,
+            results,
+            at_once=at_once,
+            executor=executor,
+            repeat_older=repeat_older,
+            check=check,
+            deadline=deadline,
         )
     rows = [read_row(experiment, results, seeds=seeds, quick=quick) for experiment in chosen]
-    counts = {**_counts(done), "ran": len(done.attempts) - len(done.failed)}
+    counts = _counts_after(done)
     runs = _runs(done, results)
     if as_json:
         experiments = [row.to_dict() | _outlook(row) for row in rows]
@@ -195,11 +224,25 @@ def reproduce(
 
 
 class _Placement(NamedTuple):
-    """The flags that say where trials run, and whether older ones run again."""
+    """The flags that say where and until when trials run, and whether older ones run again."""
 
     jobs: int | None
     executor: str
     repeat_older: bool
+    deadline: float
+
+
+def _deadline(start_within: str | None) -> float:
+    """Return the `time.monotonic` after which no trial starts."""
+    if start_within is None:
+        return math.inf
+    now = time.monotonic()
+    from stopgrad.runs.time_limit import seconds_of
+
+    try:
+        return now + seconds_of(start_within)
+    except UsageError as error:
+        raise UsageError(str(error).replace("--time", "--start-within", 1)) from None
 
 
 def _scale_of_table(scale: str | None, data_dir: Path | None, download: bool, changes: list[str]) -> "Scale":
@@ -224,25 +267,25 @@ def _table(
     from stopgrad.lab.ledger.comparison import Comparison
     from stopgrad.lab.ledger.store import DEFAULT, TrialStore
     from stopgrad.lab.ledger.table_images import TableImages
-    from stopgrad.lab.ledger.timing import seconds_of
 
     store = TrialStore(folder or DEFAULT)
     with display(not quiet):
         images = TableImages.find(asked, store, download)
         announce(images, store)
         comparison = Comparison.on(images.scale, seeds)
-        at_once = where.jobs or runner.usual_at_once(comparison.search().values())
+        # the table compares times, so its trials share no GPU
+        at_once = where.jobs or runner.usual_at_once(comparison.search().values(), share=False)
         if plan:
             trials = comparison.search() | comparison.long_runs(store, planned=True)
             done = runner.stored(trials, store, where.repeat_older)
-            _plan(done, seconds_of(done.missing, store, where.executor), at_once, as_json)
+            _plan(done, images.scale, store, where.executor, at_once, as_json)
             return
         run = partial(
             runner.run, store=store, at_once=at_once, executor=where.executor,
-            repeat_older=where.repeat_older, check=images.check,
+            repeat_older=where.repeat_older, check=images.check, deadline=where.deadline,
         )  # fmt: skip
         done = run_rounds(comparison, store, run)
-    counts = {**_counts(done), "ran": len(done.attempts) - len(done.failed)}
+    counts = _counts_after(done)
     said = {**counts, "failed": done.failed, "runs": _runs(done, store), "set": changes}
     print_table(comparison.lines(store), images.read, store, said, as_json)
     if not as_json:
@@ -261,8 +304,9 @@ def _continued(
     from stopgrad._utils.progress import warn
     from stopgrad.migrations.scales import former, unchecked
 
+    splits = "splits that ignore the folder's own groups and splits, which can raise all accuracies"
     earlier = {
-        "splits that ignore the folder's own groups and splits, which can raise all accuracies": drawn,
+        "validation images that are left out of the training" if scale.is_copy else splits: drawn,
         "the earlier recipe, which differs from the authors' code": unchecked(drawn),
     }
     if not scale.changes and not scale.linear_changes:
@@ -344,21 +388,36 @@ def _counts(done: "Finished") -> dict[str, int]:
     return {"trials": len(done.jobs), "reused": len(done.reused), "older": len(done.older)}
 
 
-def _plan(done: "Finished", seconds: dict[str, float], at_once: int, as_json: bool) -> None:
-    from stopgrad._utils.progress import clock
-    from stopgrad.lab.ledger.timing import in_parallel
+def _counts_after(done: "Finished") -> dict[str, int]:
+    late = {"not_started": len(done.not_started)} if done.not_started else {}
+    return {**_counts(done), "ran": len(done.attempts) - len(done.failed), **late}
 
+
+def _plan(
+    done: "Finished", scale: "Scale | None", store: "TrialStore", executor: str | None, at_once: int,
+    as_json: bool,
+) -> None:  # fmt: skip
+    """Print the missing trials with their steps. Then measure their time, if there is an ``executor``."""
+    from stopgrad._utils.progress import clock
+    from stopgrad.lab.ledger.timing import in_parallel, seconds_of, steps_of
+
+    say = partial(console().print, markup=False, highlight=False, soft_wrap=True)
     waiting = done.missing
+    steps = steps_of(waiting, scale)
+    if not as_json:
+        for job in waiting:
+            say(f"to run  {job.name}" + (f"  {steps[job.name]:,} steps" if job.name in steps else ""))
+        in_all = f", with {sum(steps.values()):,} training steps" if steps else ""
+        _summary(_counts(done), f"{len(waiting)} to run{in_all}")
+    seconds = {} if executor is None else seconds_of(waiting, store, executor)
     total = in_parallel(seconds.values(), at_once)
     if as_json:
         times = {"seconds": seconds, "jobs": at_once, "total_seconds": total} if seconds else {}
-        show({**_counts(done), "to_run": [job.name for job in waiting], **times}, True, [])
-        return
-    for job in waiting:
-        time = f"  {clock(seconds[job.name])}" if job.name in seconds else ""
-        console().print(f"to run  {job.name}{time}", markup=False, highlight=False, soft_wrap=True)
-    _summary(_counts(done), f"{len(waiting)} to run")
-    if seconds:
+        lengths = {"steps": steps} if steps else {}
+        show({**_counts(done), "to_run": [job.name for job in waiting], **lengths, **times}, True, [])
+    elif seconds:
+        for name, own in seconds.items():
+            say(f"takes  {name}  {clock(own)}")
         console().print(
             f"The {len(seconds)} timed trials take about {total / 3600:,.2f} hours with --jobs {at_once}, "
             "if each has its own GPU, or two free cores."
@@ -377,9 +436,9 @@ def _print_accuracies(row: "Row") -> None:
             ours = f"{100 * found.mean:.1f}" + (f" ± {100 * found.std:.1f}" if found.n > 1 else "")
         theirs = row.experiment.paper_numbers.get(arm, {}).get("linear_probe")
         lines.append((arm, str(len(values)), ours, "-" if theirs is None else f"{100 * theirs:.1f}"))
-    console().print(
-        table((row.experiment.id, "seeds", f"top-1 {row.where}, %", "the paper, on its data"), lines)
-    )
+    paper = f"the paper, on {row.experiment.paper_data or 'its data'}"
+    console().print(table((row.experiment.id, "seeds", f"top-1 {row.where}, %", paper), lines))
+    console().print(row.set_up, markup=False, highlight=False, soft_wrap=True)
 
 
 def _print(rows: "list[Row]", counts: dict[str, int], failed: dict[str, str]) -> None:
@@ -419,5 +478,7 @@ def _print_outlook(rows: "list[Row]") -> None:
 
 def _summary(counts: dict[str, int], rest: str) -> None:
     console().print(f"{counts['trials']} trials, {counts['reused']} in the store before, {rest}")
+    if counts.get("not_started"):
+        console().print(f"{counts['not_started']} did not start within --start-within; repeat the command.")
     if counts["older"]:
         console().print(f"Another version made {counts['older']} of them; --repeat-older runs these again.")

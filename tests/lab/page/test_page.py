@@ -156,7 +156,7 @@ def test_missing_trials_are_told_and_what_is_there_is_shown(store, fill):
         "–",
     ]
     assert "Verdict, on digits: **not finished**: 3 of 4 trials are there" in page
-    assert cells(page, "plain")[1] == "30.0 %"
+    assert cells(page, "plain")[1] == "30.0 % (n = 1)"
     assert cells(page, "all")[1:] == ["0", "0", "0", "0", "0", "1", "1"]
     assert "3 of 4 trials are there" in html.render(rows)
 

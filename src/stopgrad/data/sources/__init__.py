@@ -25,7 +25,7 @@ from stopgrad.data.finding.folder import find_folder
 from stopgrad.data.finding.folder_index import has_images, kept_by_command, listed_once, within_command
 from stopgrad.data.finding.huggingface import find_huggingface
 from stopgrad.data.finding.webdataset import find_webdataset
-from stopgrad.data.parts import ArrayPart, FilePart, Part
+from stopgrad.data.parts import ArrayPart, FilePart, Part, hold_out
 from stopgrad.data.settings import NONE, DataSettings
 from stopgrad.data.skipped import Skipped
 from stopgrad.data.sources.objects import PYTHON, find_objects
@@ -35,7 +35,7 @@ from stopgrad.data.splits.partition import PARTS, Partition
 from stopgrad.data.splits.patients import with_patients
 from stopgrad.data.splits.scenes import BY_BLOCKS, with_scenes
 from stopgrad.data.splits.splits_file import Kept
-from stopgrad.data.standard.cifar import CIFAR10, CIFAR100, load_cifar
+from stopgrad.data.standard.cifar import CIFAR10, CIFAR10_CLASSES, CIFAR100, is_cifar10_copy, load_cifar
 from stopgrad.data.standard.digits import load_digits
 from stopgrad.data.standard.imagenet import ILSVRC, find_imagenet
 from stopgrad.data.standard.stl10 import load_stl10
@@ -63,11 +63,30 @@ __all__ = [
 
 log = logging.getLogger(__name__)
 
+
+def _load_cifar10(settings: DataSettings) -> LoadedData:
+    """Load the official archive, or a copy as image files; see `is_cifar10_copy`."""
+    if settings.dir is None or not is_cifar10_copy(settings.dir):
+        return load_cifar(CIFAR10, settings)
+    parts = []
+    for name in ("train", "test"):
+        part, classes, skipped = load_folder_part(settings.dir / name, 3, workers=settings.workers)
+        if not isinstance(part, ArrayPart) or part.images.shape[2:] != (32, 32) or classes != CIFAR10_CLASSES:
+            raise UsageError(
+                f"data cifar10: {settings.dir / name} needs images of 32x32 pixels in each class folder; "
+                "other images are read with --data FOLDER"
+            )
+        parts.append((replace(part, ids=[f"{name}/{one}" for one in part.ids]), skipped))
+    (train, of_train), (test, of_test) = parts
+    train, val = hold_out(train, capped=settings.options.capped_holdout)
+    return LoadedData(train, val, test, classes, (*of_train, *of_test), statistics=CIFAR10.statistics)
+
+
 #: name -> loader; a new entry adds a data set. If images have to be decoded, the loader only finds them.
 DATASETS: dict[str, Callable[[DataSettings], LoadedData | Found]] = {
     "digits": load_digits,
     "folder": find_folder,
-    "cifar10": partial(load_cifar, CIFAR10),
+    "cifar10": _load_cifar10,
     "cifar100": partial(load_cifar, CIFAR100),
     "stl10": load_stl10,
     "tiny-imagenet": load_tiny_imagenet,

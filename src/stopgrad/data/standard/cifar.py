@@ -4,6 +4,7 @@ They have no validation part. A tenth of the training images, chosen by a fixed 
 """
 
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
 import numpy as np
@@ -57,6 +58,19 @@ CIFAR100 = Cifar(
     names="fine_label_names",
     statistics=((0.5071, 0.4865, 0.4409), (0.2673, 0.2564, 0.2762)),
 )
+CIFAR10_CLASSES = ("airplane", "automobile", "bird", "cat", "deer", "dog", "frog", "horse", "ship", "truck")
+
+
+def is_cifar10_copy(place: Path | None) -> bool:
+    """Return whether a folder has only train/ and test/, each with a subfolder for each class of CIFAR-10."""
+
+    def folders(parent: Path) -> tuple[str, ...]:
+        return tuple(sorted(path.name for path in parent.glob("[!.]*") if path.is_dir()))
+
+    if place is None or folders(place := place.expanduser()) != ("test", "train"):
+        return False
+    has_archive = (place / CIFAR10.archive).exists()
+    return not has_archive and folders(place / "train") == folders(place / "test") == CIFAR10_CLASSES
 
 
 def load_cifar(cifar: Cifar, settings: DataSettings) -> LoadedData:

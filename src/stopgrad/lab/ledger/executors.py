@@ -18,10 +18,14 @@ from dataclasses import dataclass
 from unittest.mock import patch
 
 from stopgrad._utils.extras import require
+from stopgrad.data.workers.parallel import processors
 from stopgrad.errors import unknown
 from stopgrad.lab.ledger.schema import Result, Trial
 from stopgrad.lab.ledger.store import THREADS
 from stopgrad.lab.ledger.trials import run_trial
+
+MOST_PER_GPU, GIB_EACH, CORES_EACH = 4, 16, 2
+"""How many small trials share a GPU by default, and the GPU memory and the cores that each needs."""
 
 
 @dataclass(frozen=True)
@@ -85,6 +89,15 @@ def visible_gpus() -> list[str]:
     if named := os.environ.get("CUDA_VISIBLE_DEVICES"):
         return [name.strip() for name in named.split(",")][:count]
     return [str(number) for number in range(count)]
+
+
+def small_trials_per_gpu() -> int:
+    """Return for how many small trials each GPU has the memory and the cores. There must be a GPU."""
+    import torch
+
+    gpus = torch.cuda.device_count()
+    memory = min(torch.cuda.get_device_properties(gpu).total_memory for gpu in range(gpus))
+    return int(max(1, min(MOST_PER_GPU, memory // (GIB_EACH * 2**30), processors() // (gpus * CORES_EACH))))
 
 
 class Worker:

@@ -35,6 +35,10 @@ class Labelled(NamedTuple):
     features: Tensor
     labels: Tensor
 
+    def to(self, device: torch.device) -> "Labelled":
+        """Return both on a device."""
+        return Labelled(self.features.to(device), self.labels.to(device))
+
 
 class Accuracy(NamedTuple):
     """Shares of the images whose class has the highest score, or one of the five highest."""
@@ -73,8 +77,9 @@ def _embedded(run: LoadedRun, *parts: Part) -> Labelled:
 @torch.no_grad()
 def accuracy(classifier: nn.Module, test: Labelled) -> Accuracy:
     """Return the accuracy of a module that maps features to scores (N, K)."""
-    scores = classifier(test.features.to(next(classifier.parameters()).device)).cpu()
-    hits = scores.topk(min(5, scores.shape[1])).indices == test.labels[:, None]
+    features, labels = test.to(next(classifier.parameters()).device)
+    scores = classifier(features)
+    hits = (scores.topk(min(5, scores.shape[1])).indices == labels[:, None]).cpu()
     return Accuracy(float(hits[:, 0].double().mean()), float(hits.any(dim=1).double().mean()))
 
 
@@ -86,12 +91,16 @@ class Classifier:
         weights, lr, decay = layer.parameters(), protocol.lr, protocol.weight_decay
         self.optimizer: torch.optim.Optimizer
         if protocol.fit == "adam":
-            self.optimizer = torch.optim.Adam(weights, lr, weight_decay=decay)
+            self.optimizer = torch.optim.Adam(
+                weights, lr, weight_decay=decay, fused=layer.weight.is_cuda or None
+            )
         else:
             self.optimizer = torch.optim.SGD(weights, lr, momentum=0.9, weight_decay=decay, nesterov=True)
 
     def fit_features(self, train: Labelled, test: Labelled) -> Accuracy:
-        """Train on fixed features, and return the test accuracy."""
+        """Train on fixed features, and return the test accuracy. No step waits for the device."""
+        device = self.layer.weight.device
+        train, test = train.to(device), test.to(device)
         if self.protocol.inputs == "standardised":
             std, mean = torch.std_mean(train.features, dim=0, correction=0)
             std = torch.where(std > 0, std, 1.0)
@@ -100,8 +109,8 @@ class Classifier:
 
         def shuffled(epoch: int) -> Iterator[Labelled]:
             order = np.random.default_rng([self.seed, epoch]).permutation(images)
-            for rows in torch.from_numpy(order).split(size):
-                yield Labelled(train.features[rows], train.labels[rows])
+            rows = torch.from_numpy(order).to(device)
+            return map(Labelled, train.features[rows].split(size), train.labels[rows].split(size))
 
         return self._fit(shuffled, len(range(0, images, size)), test)
 

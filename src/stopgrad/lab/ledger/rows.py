@@ -31,6 +31,7 @@ class Row:
         photographs: the row of the same experiment on photographs, if any of its trials are there. Only pages
             fill it in.
         features: the same for the scale ``features``.
+        cifar10: the same for the scale ``cifar10``.
         planned: the experiment's added seeds, while they are not all finished. The row is then that of the
             experiment without them.
     """
@@ -44,6 +45,7 @@ class Row:
     so_far: Verdict | None = None
     photographs: "Row | None" = None
     features: "Row | None" = None
+    cifar10: "Row | None" = None
     planned: AddedSeeds | None = None
 
     @property
@@ -54,7 +56,7 @@ class Row:
     @property
     def elsewhere(self) -> "dict[str, Row]":
         """Name of a scale -> the row of the same experiment there."""
-        found = {"photographs": self.photographs, "features": self.features}
+        found = {"photographs": self.photographs, "features": self.features, "cifar10": self.cifar10}
         return {name: row for name, row in found.items() if row is not None}
 
     @property
@@ -96,11 +98,24 @@ class Row:
         """Total duration of its finished trials, including those shared with other experiments."""
         return sum(record.seconds for record in self.finished)
 
+    @property
+    def set_up(self) -> str:
+        """Sentences on the images, the linear evaluation and the hardware of a row at full scale."""
+        own, said = self.experiment, "The images are those of the official archive."
+        if own.images is not None:
+            said = f"The images are a folder's ({own.images}), not those of the official archive."
+        if own.linear is not None and own.linear["reported"] == "best":
+            best = f"the best test accuracy of {own.linear['epochs']} epochs"
+            said += f" As in the authors' code, the linear probe is {best}."
+        hardware = sorted({record.hardware or "not recorded" for record in self.finished})
+        return f"{said} Hardware: {'; '.join(hardware)}."
+
     def to_dict(self) -> dict[str, Any]:
         """Return the row for JSON."""
         return {
             "id": self.experiment.id,
             "scale": self.experiment.scale,
+            "images": self.experiment.images,
             "claim": self.experiment.claim,
             "rule": str(self.experiment.rule),
             "verdict": None if self.verdict is None else asdict(self.verdict),
@@ -111,6 +126,7 @@ class Row:
             "untrained": _summaries(self.control.values()),
             "predicted": {arm: _summaries(of_seed.values()) for arm, of_seed in self.predicted.items()},
             "paper": {arm: dict(values) for arm, values in self.experiment.paper_numbers.items()},
+            "paper_data": self.experiment.paper_data,
         }
 
 

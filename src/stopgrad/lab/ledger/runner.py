@@ -1,14 +1,24 @@
 """Runs the trials that are not in the store yet, several at a time."""
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+import math
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, wait
 from dataclasses import dataclass, field, replace
+from fnmatch import fnmatchcase
 from typing import Any
 
 from stopgrad._utils.progress import note, phase
-from stopgrad.errors import UsageError
+from stopgrad.config.resolve import resolve
+from stopgrad.errors import UsageError, unknown
 from stopgrad.lab.ledger import control, prediction
-from stopgrad.lab.ledger.executors import Attempt, executor_named, visible_gpus, wait_for
+from stopgrad.lab.ledger.executors import (
+    Attempt,
+    executor_named,
+    small_trials_per_gpu,
+    visible_gpus,
+    wait_for,
+)
 from stopgrad.lab.ledger.schema import Experiment, Trial
 from stopgrad.lab.ledger.store import TrialStore
 
@@ -16,6 +26,9 @@ CONTROL_MINUTES = 0.15
 """Expected minutes to probe one untrained encoder, on one core."""
 PREDICTION_MINUTES = 0.02
 """Expected minutes to compute the theory's prediction of one training, on one core."""
+SMALL_ENCODERS = ("convnet-", "resnet-", "resnet18")
+SMALL_STEP = 2 * 512 * 64**2
+"""A training is small if its encoder's name begins with one of these, and a step has no more pixels."""
 
 
 @dataclass
@@ -24,6 +37,7 @@ class Job:
 
     ``measures`` are those that rules read of its result. ``kept`` says whether the store keeps its run.
     ``timed_as`` are the settings of a run that takes as long, for the trials that ``--plan`` measures.
+    ``arm`` is None for controls and predictions.
     """
 
     trial: Trial
@@ -32,6 +46,8 @@ class Job:
     measures: set[str] = field(default_factory=set)
     kept: bool = False
     timed_as: Mapping[str, Any] | None = None
+    arm: str | None = None
+    seed: int | None = None
 
 
 @dataclass
@@ -53,38 +69,61 @@ class Finished:
         return [job for identity, job in self.jobs.items() if identity not in self.reused]
 
     @property
+    def not_started(self) -> list[str]:
+        """The names of the missing jobs that have no attempt."""
+        return [job.name for i, job in self.jobs.items() if i not in self.reused and i not in self.attempts]
+
+    @property
     def failed(self) -> dict[str, str]:
         """Name -> error of each trial that raised one."""
         return {self.jobs[i].name: o.error for i, o in self.attempts.items() if o.error is not None}
 
 
-def plan(experiments: Iterable[Experiment], seeds: int | None = None, quick: bool = False) -> dict[str, Job]:
+def plan(
+    experiments: Iterable[Experiment], seeds: int | None = None, quick: bool = False, arms: Sequence[str] = ()
+) -> dict[str, Job]:
     """Return the trials of the experiments, each once, sorted by expected time, longest first.
 
-    Trials of the same length keep their order.
+    Trials of the same length keep their order. ``arms`` are names or patterns such as ``"*100 epochs"``. With
+    them, only the trials of these arms are returned: seed by seed, and within a seed in the order of the
+    experiments and then of ``arms``. So work that is stopped early has whole pairs to compare.
+
+    Raises:
+        UsageError: if one of ``arms`` is in none of the experiments.
     """
+    wanted = [list(_needed(experiment, seeds, quick)) for experiment in experiments]
     jobs: dict[str, Job] = {}
-    for experiment in experiments:
-        for needed in _needed(experiment, seeds, quick):
-            job = jobs.setdefault(needed.trial.identity, needed)
-            job.minutes = max(job.minutes, needed.minutes)
-            job.measures = job.measures | needed.measures
-    return dict(sorted(jobs.items(), key=lambda item: -item[1].minutes))
+    for needed in _of_arms(wanted, arms) if arms else (job for own in wanted for job in own):
+        job = jobs.setdefault(needed.trial.identity, needed)
+        job.minutes = max(job.minutes, needed.minutes)
+        job.measures = job.measures | needed.measures
+    return jobs if arms else dict(sorted(jobs.items(), key=lambda item: -item[1].minutes))
+
+
+def _of_arms(wanted: Sequence[Sequence[Job]], patterns: Sequence[str]) -> list[Job]:
+    """Return the jobs of some arms, from those of each experiment."""
+    names = list(dict.fromkeys(job.arm for own in wanted for job in own if job.arm is not None))
+    matching = {p: [name for name in names if name == p or fnmatchcase(name, p)] for p in patterns}
+    if strangers := [pattern for pattern in patterns if not matching[pattern]]:
+        raise unknown("--arm", strangers[0], names)
+    chosen = (job for own in wanted for p in patterns for job in own if job.arm in matching[p])
+    return sorted(chosen, key=lambda job: job.seed or 0)
 
 
 def _needed(experiment: Experiment, seeds: int | None, quick: bool) -> Iterator[Job]:
     """Yield an experiment's own trials, its controls and its predictions."""
     minutes = experiment.cost_minutes / max(1, len(experiment.arms) * max(1, len(experiment.seeds)))
-    parts: list[tuple[str, Mapping[Any, Trial], float, set[str]]] = [
-        (f"{experiment.id} {arm}", own, minutes, experiment.measures(arm))
-        for arm, own in experiment.trials(seeds, quick).items()
+    parts: list[tuple[str, str | None, Mapping[Any, Trial], float]] = [
+        (f"{experiment.id} {arm}", arm, own, minutes) for arm, own in experiment.trials(seeds, quick).items()
     ]
-    parts.append(("untrained encoder", control.trials(experiment, seeds, quick), CONTROL_MINUTES, set()))
-    for arm, predicted in prediction.trials(experiment, seeds, quick).items():
-        parts.append((f"{experiment.id} {arm}, predicted", predicted, PREDICTION_MINUTES, set()))
-    for name, of_seed, each, measures in parts:
+    parts.append(("untrained encoder", None, control.trials(experiment, seeds, quick), CONTROL_MINUTES))
+    for of, predicted in prediction.trials(experiment, seeds, quick).items():
+        parts.append((f"{experiment.id} {of}, predicted", None, predicted, PREDICTION_MINUTES))
+    for name, arm, of_seed, each in parts:
+        measures = set() if arm is None else experiment.measures(arm)
         for seed, trial in of_seed.items():
             job = Job(trial, name if seed is None else f"{name}, seed {seed}", each, measures)
+            job.arm, job.seed = arm, seed
             if experiment.keeps_runs and trial.function is experiment.function:
                 job.kept, job.timed_as = True, _timed_as(experiment, trial)
             yield job
@@ -99,9 +138,24 @@ def _timed_as(experiment: Experiment, trial: Trial) -> dict[str, Any] | None:
     return {"method": given.get("method", "simsiam"), **given["changes"], **experiment.timed_as}
 
 
-def usual_at_once(jobs: Iterable[Job]) -> int:
-    """Return how many trials run at the same time by default: one on each GPU, if they use any."""
-    return max(1, len(visible_gpus())) if any(job.trial.uses_gpu for job in jobs) else 1
+def usual_at_once(jobs: Iterable[Job], share: bool = True) -> int:
+    """Return how many trials run at the same time by default: one on each GPU, if they use any.
+
+    With ``share``, each GPU gets several if all trainings are small, since one alone leaves it partly idle.
+    """
+    on_gpu = [job for job in jobs if job.trial.uses_gpu]
+    if not on_gpu or not (gpus := len(visible_gpus())):
+        return 1
+    trainings = [job for job in on_gpu if job.kept]
+    return gpus * (small_trials_per_gpu() if share and trainings and all(map(_is_small, trainings)) else 1)
+
+
+def _is_small(job: Job) -> bool:
+    if job.timed_as is None:
+        return False
+    settings = resolve(job.timed_as)
+    pixels = settings.views_per_image * settings.batch_size * settings.view_size**2
+    return settings.encoder.name.startswith(SMALL_ENCODERS) and pixels <= SMALL_STEP
 
 
 def stored(jobs: Mapping[str, Job], store: TrialStore, repeat_older: bool = False) -> Finished:
@@ -121,6 +175,7 @@ def run(
     executor: str = "processes",
     repeat_older: bool = False,
     check: Callable[[], None] | None = None,
+    deadline: float = math.inf,
 ) -> Finished:
     """Run the trials that are not in the store, and store each one as soon as it ends.
 
@@ -134,6 +189,7 @@ def run(
         executor: where the trials run, a key of `EXECUTORS`.
         repeat_older: also run the stored trials that other source code or another environment made.
         check: called before trials start. Its error ends the work, as an interrupt does.
+        deadline: the `time.monotonic` after which no trial starts. Those that have started run to their end.
 
     Raises:
         UsageError: for a number of trials below 1, an unknown executor, or one that is not installed.
@@ -143,7 +199,7 @@ def run(
     start_workers = executor_named(executor)
     done = stored(jobs, store, repeat_older)
     seconds = {i: max(1, round(60 * job.minutes)) for i, job in jobs.items() if i not in done.reused}
-    if not seconds:
+    if not seconds or time.monotonic() > deadline:
         return done
     waiting, running = list(seconds), dict[Future[Attempt], tuple[str, Trial]]()
     with (
@@ -154,6 +210,8 @@ def run(
         while waiting or running:
             if waiting and check is not None:
                 check()
+            if time.monotonic() > deadline:
+                waiting.clear()
             # only as many as there are workers: an interrupt leaves no queued trials to wait for
             while waiting and len(running) < at_once:
                 identity = waiting.pop(0)

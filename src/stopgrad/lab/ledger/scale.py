@@ -25,10 +25,11 @@ from stopgrad.config.messages import describe
 from stopgrad.config.parse import merge
 from stopgrad.config.recipes import AS_PUBLISHED, for_data, recipe_on
 from stopgrad.data.finding.folder_index import index_folder
+from stopgrad.data.parts import held_out_count
 from stopgrad.data.settings import DataSettings
 from stopgrad.data.sources import listed_once, load_all, survey
 from stopgrad.data.standard.archives import Official, locate
-from stopgrad.data.standard.cifar import CIFAR10, CIFAR100
+from stopgrad.data.standard.cifar import CIFAR10, CIFAR100, is_cifar10_copy
 from stopgrad.data.standard.imagenet import ILSVRC, images_in
 from stopgrad.data.standard.stl10 import STL10
 from stopgrad.data.standard.tiny_imagenet import TINY_IMAGENET
@@ -70,6 +71,8 @@ class Scale:
         as_published: whether long runs use the recipes of `AS_PUBLISHED`, see `unchecked`.
         linear_changes: the user's changes that ``protocols`` contain.
         rules: ``data.rules`` of a folder, see `found`.
+        training_images: their number, without those for validation. For a folder it is None until `found`.
+        validation_images: the number that a run adds to them if it holds none out.
     """
 
     name: str
@@ -89,6 +92,8 @@ class Scale:
     as_published: bool = True
     linear_changes: Mapping[str, Any] = field(default_factory=dict)
     rules: int = SPLIT_RULES
+    training_images: int | None = None
+    validation_images: int = 0
 
     def base(self, paper: str, claim: str = "") -> dict[str, Any]:
         """Return the settings that all arms of a paper's experiments share, or those of one claim."""
@@ -141,18 +146,23 @@ class Scale:
             raise UsageError(f"--set linear.{describe(error, Protocol)}") from None
         return replace(self, protocols=protocols, changes=changes, linear_changes=linear)
 
-    def found(self, download: bool = False, guarded: bool = True, own_splits: bool = True) -> "Scale":
+    def found(
+        self, download: bool = False, guarded: bool = True, own_splits: bool = True, copies: bool = True
+    ) -> "Scale":
         """Return the scale with the data that lie in ``dir``; download the official archive if asked to.
 
         They are the official archive, or a folder with a subfolder of images for each class. ``images`` then
         says how many there are, and has a hash of their names and sizes. So the store does not mistake the
         results of one folder for those of another. With ``own_splits``, a folder that has groups or splits
-        which `SPLIT_RULES` would miss is read as `stopgrad pretrain` reads it.
+        which `SPLIT_RULES` would miss is read as `stopgrad pretrain` reads it. With ``copies``, a copy of
+        CIFAR-10 as image files is used like the archive, and ``images`` names their format.
 
         Raises:
             UsageError: if the data are missing, with the same message as from ``stopgrad pretrain``, if they
                 have no classes, or, if ``guarded``, as `check_reading`.
         """
+        if copies and self.official is CIFAR10 and is_cifar10_copy(self.dir):
+            return self._copy()
         folder = _classes(self.dir) == self.classes
         settings = DataSettings(name=self.data, dir=self.dir, download=download and not folder)
         if self.official is not None:
@@ -167,10 +177,12 @@ class Scale:
         surveyed = survey(settings)
         classes = surveyed.classes
         assert self.dir is not None
+        counted = replace(self, training_images=surveyed.images, validation_images=0)
         is_guarded = guarded and settings.name == FOLDER and not self._has_own_rules(settings)
         with listed_once():
             if is_guarded and own_splits and has_own_splits(today := self._today(), surveyed):
-                return replace(self, data=FOLDER, rules=OWN_SPLIT_RULES, images=described(today))
+                counted = replace(counted, training_images=survey(today).images)
+                return replace(counted, data=FOLDER, rules=OWN_SPLIT_RULES, images=described(today))
         if classes is None:
             raise without_classes(self.dir)
         if is_guarded:
@@ -179,13 +191,41 @@ class Scale:
             lack = f"{len(classes)} classes" if settings.name == ILSVRC else "no val/"
             warn(f"--data-dir {self.dir}: has {lack}, so accuracies do not compare with those on ImageNet")
         count, digest = listing(images_in(self.dir) if settings.name == ILSVRC else self.dir.expanduser())
-        return replace(self, data=settings.name, images=f"{count} images, {len(classes)} classes, {digest}")
+        images = f"{count} images, {len(classes)} classes, {digest}"
+        return replace(counted, data=settings.name, images=images)
+
+    def _copy(self) -> "Scale":
+        """Return the scale with the copy of its data set that lies in ``dir``."""
+        assert self.dir is not None
+        with listed_once():
+            count, digest = listing(folder := self.dir.expanduser())
+            paths = list(index_folder(folder, every=True).store.paths)
+        suffixes = {os.path.splitext(path)[1][1:].upper() for path in paths}
+        formats = " and ".join(sorted({"JPEG" if suffix == "JPG" else suffix for suffix in suffixes}))
+        train, test = (sum(path.startswith(part) for path in paths) for part in ("train/", "test/"))
+        if not train or not test:
+            raise UsageError(f"--data-dir {self.dir}: needs images in train/ and in test/")
+        if (train, test) != (50_000, 10_000):
+            lack = f"{train:,} training and {test:,} test images"
+            warn(f"--data-dir {self.dir}: has {lack}, so accuracies do not compare with those on CIFAR-10")
+        return replace(
+            self, images=f"{count} {formats} files, {self.classes} classes, {digest}", **_holding_out(train)
+        )
+
+    @property
+    def is_copy(self) -> bool:
+        """Whether `found` has found image files in place of the official archive, and uses them like it."""
+        return self.official is not None and self.data == self.official.name and self.images is not None
 
     def with_drawn_splits(self) -> "Scale":
         """Return a `found` scale without the folder's groups and splits, to complete stored trials."""
+        if self.is_copy:
+            count, *_, digest = str(self.images).split()
+            held = replace(self, data=FOLDER, validation_images=0)
+            return replace(held, images=f"{count} images, {self.classes} classes, {digest}")
         if self.rules != SPLIT_RULES:
             with suppress(UsageError):  # then there are none
-                return replace(self, rules=SPLIT_RULES).found(guarded=False)
+                return replace(self, rules=SPLIT_RULES).found(guarded=False, copies=False)
         return self
 
     def _today(self) -> DataSettings:
@@ -202,8 +242,8 @@ class Scale:
 
     @property
     def folder(self) -> Path | None:
-        """``dir``, if all images in it are read; None for a standard data set."""
-        return self.dir.expanduser() if self.data == FOLDER and self.dir is not None else None
+        """``dir``, if all images in it are read; None for the archive of a standard data set."""
+        return self.dir.expanduser() if (self.data == FOLDER or self.is_copy) and self.dir else None
 
     def check(self) -> None:
         """Raise `UsageError` if the folder has changed since `found`: later trials would get other splits."""
@@ -365,17 +405,39 @@ NEED_IMAGES = (
 )
 """Claims whose functions read images themselves."""
 
+
+def _holding_out(labelled: int, unlabelled: int = 0) -> dict[str, Any]:
+    """Return the numbers of images of a scale whose validation images come from its official training set."""
+    held = held_out_count(labelled)
+    return {"training_images": unlabelled + labelled - held, "validation_images": held}
+
+
 SCALES: dict[str, Scale] = {
     scale.name: scale
     for scale in (
         Scale("photographs", FOLDER, PHOTOGRAPHS, 10, short=True, seeds=3),
         Scale("features", FOLDER, FEATURES, 10, short=True, without=NEED_IMAGES),
-        Scale("cifar10", "cifar10", CIFAR, 10, CIFAR10, protocols=OF_PAPER),
-        Scale("cifar100", "cifar100", CIFAR, 100, CIFAR100, protocols=OF_PAPER),
+        Scale("cifar10", "cifar10", CIFAR, 10, CIFAR10, protocols=OF_PAPER, **_holding_out(50_000)),
+        Scale("cifar100", "cifar100", CIFAR, 100, CIFAR100, protocols=OF_PAPER, **_holding_out(50_000)),
         # its pretraining has no labels for an online classifier
-        Scale("stl10", "stl10", STL, 10, STL10, protocols=OF_PAPER | {"zhang2022": HALVAGAL}),
         Scale(
-            "tiny-imagenet", "tiny-imagenet", TINY, 200, TINY_IMAGENET, protocols=OF_PAPER, corrections=POOLED
+            "stl10",
+            "stl10",
+            STL,
+            10,
+            STL10,
+            protocols=OF_PAPER | {"zhang2022": HALVAGAL},
+            **_holding_out(5000, unlabelled=100_000),
+        ),
+        Scale(
+            "tiny-imagenet",
+            "tiny-imagenet",
+            TINY,
+            200,
+            TINY_IMAGENET,
+            protocols=OF_PAPER,
+            corrections=POOLED,
+            **_holding_out(100_000),
         ),
         Scale(
             "imagenet",
@@ -384,6 +446,7 @@ SCALES: dict[str, Scale] = {
             1000,
             protocols=dict.fromkeys(OF_PAPER, BYOL),
             corrections=dict.fromkeys(OF_PAPER, IMAGENET_EVALUATION),
+            training_images=1_281_167 - held_out_count(1_281_167),
         ),
     )
 }

@@ -81,6 +81,10 @@ A key is the name of a function (`name_of`), or a part of a training as SETTING.
 correction makes stored results wrong: then the trials that use it are new ones, and all others stay valid.
 """
 
+ONLY_SPEED = ("compile",)
+"""Settings that change the speed and the rounding of a training, as other hardware does, and nothing else.
+A trial stores them, but is found with any value."""
+
 
 @dataclass(frozen=True)
 class Trial:
@@ -154,8 +158,21 @@ class Trial:
 
     @cached_property
     def identity(self) -> str:
-        """`spec` as one line of text, the same for equal trials."""
-        return canonical(self.spec)
+        """The text by which the store finds the trial, see `identity_of`."""
+        return identity_of(self.spec)
+
+
+def identity_of(spec: Mapping[str, Any]) -> str:
+    """Return a `Trial.spec` as one line of text, without `ONLY_SPEED`. It is the same for equal trials."""
+
+    def computed(settings: Any) -> Any:
+        if not isinstance(settings, dict):
+            return settings
+        return {name: value for name, value in settings.items() if name not in ONLY_SPEED}
+
+    if "settings" in spec:
+        return canonical({**spec, "settings": computed(spec["settings"])})
+    return canonical({**spec, "arguments": {name: computed(own) for name, own in spec["arguments"].items()}})
 
 
 def _anywhere(argument: Any) -> Any:
@@ -264,6 +281,9 @@ class Experiment:
         timed_as: for a function that trains, the settings of its own on which its time depends. None if it
             is not one training.
         added_seeds: seeds that were added later, at one scale.
+        paper_data: name of the data set of ``paper_numbers``; empty if it is not recorded.
+        paper_at: name of a scale -> the name of its data set and the ``paper_numbers`` there, if the paper
+            has these too.
 
     Raises:
         ValueError: if the parts do not fit together.
@@ -295,6 +315,8 @@ class Experiment:
     linear: Mapping[str, Any] | None = None
     timed_as: Mapping[str, Any] | None = field(default_factory=dict)
     added_seeds: AddedSeeds | None = None
+    paper_data: str = ""
+    paper_at: Mapping[str, tuple[str, Mapping[str, Mapping[str, float]]]] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         names = [arm.name for arm in self.arms]
@@ -304,6 +326,7 @@ class Experiment:
         read = self.rule.arms().union(*(rule.arms() - there[name] for name, rule in self.rule_at.items()))
         further = {arm.name for arms in self.arms_at.values() for arm in arms}
         named = {*self.paper_numbers, *(self.added.arms if self.added else ())}
+        named = named.union(*(numbers for _, numbers in self.paper_at.values()))
         if strangers := (read | (named - further)) - set(names):
             raise ValueError(f"{self.id}: no arm '{min(strangers)}'")
         if names and self.trains and not self.seeds:
@@ -360,6 +383,7 @@ class Experiment:
         if scale.short:
             arms = tuple(arm for arm in arms if arm.name in rule.arms())
         names, protocol = {arm.name for arm in arms}, scale.protocols.get(self.paper)
+        data, theirs = self.paper_at.get(scale.name, (self.paper_data, self.paper_numbers))
         return replace(
             self,
             rule=rule,
@@ -368,7 +392,9 @@ class Experiment:
             ),
             base=base if self.function is None else {**self.base, "changes": {}},
             seeds=tuple(range(1, self.seeds_at.get(scale.name, 0) + 1)) or self.seeds[: scale.seeds],
-            paper_numbers={arm: own for arm, own in self.paper_numbers.items() if arm in names},
+            paper_numbers={arm: own for arm, own in theirs.items() if arm in names},
+            paper_data=data,
+            paper_at={},
             rule_at={},
             arms_at={},
             scale=scale.name,
@@ -466,6 +492,7 @@ class Experiment:
             "seeds": list(self.seeds),
             "seeds_of_arms": {arm.name: list(self.seeds_of(arm)) for arm in self.arms},
             "paper_numbers": {arm: dict(values) for arm, values in self.paper_numbers.items()},
+            "paper_data": self.paper_data,
             "cost": self.cost,
         }
 

@@ -27,7 +27,7 @@ from typing import Any
 from stopgrad._utils.files import scratch_folder, to_json, write_text
 from stopgrad.errors import UsageError
 from stopgrad.lab.ledger import packs
-from stopgrad.lab.ledger.schema import Experiment, Function, Result, Trial, canonical, name_of
+from stopgrad.lab.ledger.schema import Experiment, Function, Result, Trial, canonical, identity_of, name_of
 from stopgrad.lab.ledger.source import commit, source_of
 from stopgrad.stored.formats import KEY, TRIAL
 
@@ -70,6 +70,11 @@ class Record:
     peak_gib: float | None = None
     hardware: str | None = None
     name: str = field(default="", compare=False)
+
+    @property
+    def on_gpu(self) -> bool:
+        """Whether ``hardware`` names a GPU."""
+        return not (self.hardware or "CPU").startswith("CPU")
 
 
 class TrialStore:
@@ -286,7 +291,7 @@ class TrialStore:
         """The users' own images (`Trial.images`) that most of the trials were trained on, if any.
 
         If several have equally many trials, it is the ones that were used last.
-        Trials on features do not count.
+        Trials on features, and on a copy of CIFAR-10 at full scale, do not count.
         """
         return self._most_used(features=False)
 
@@ -301,10 +306,22 @@ class TrialStore:
         own = (spec for spec in specs if spec.get("function") == name_of(function))
         return {spec["images"] for spec in own if "images" in spec}
 
+    def images_on(self, data: str) -> list[str | None]:
+        """Return the `Trial.images` of the trials on a standard data set, the most used first.
+
+        None stands for its official archive.
+        """
+        own = (same[-1].spec for spec, same in self._records.items() if f'"name":"{data}"' in spec)
+        return [images for images, _ in Counter(spec.get("images") for spec in own).most_common()]
+
     def _most_used(self, features: bool) -> str | None:
         from stopgrad.lab.ledger.features.encoder import PREFIX  # imports torch
 
-        own = (same[-1] for spec, same in self._records.items() if (f'"name":"{PREFIX}' in spec) == features)
+        own = (
+            same[-1]
+            for spec, same in self._records.items()
+            if (f'"name":"{PREFIX}' in spec) == features and '"name":"cifar10"' not in spec
+        )
         newest = sorted(own, key=lambda r: r.finished, reverse=True)
         found = Counter(record.spec["images"] for record in newest if "images" in record.spec)
         return max(found, key=found.__getitem__, default=None)
@@ -321,7 +338,7 @@ class TrialStore:
                 with _skipping_others(path, name):
                     records.append(_record(path, name, content))
         for record in sorted(records, key=lambda record: record.finished):
-            found.setdefault(canonical(record.spec), []).append(record)
+            found.setdefault(identity_of(record.spec), []).append(record)
         return found
 
 
@@ -341,7 +358,7 @@ def _identity(path: Path) -> str:
 
     try:
         content = json.loads(path.read_text(encoding="utf-8-sig"))
-        return canonical(upgraded(content, TRIAL.check(content.pop(KEY, None), path))["spec"])
+        return identity_of(upgraded(content, TRIAL.check(content.pop(KEY, None), path))["spec"])
     except UsageError:
         raise
     except (OSError, ValueError, TypeError, KeyError, AttributeError):

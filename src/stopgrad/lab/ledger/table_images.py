@@ -40,7 +40,7 @@ class TableImages:
         scale = replace(scale, images=described(_data_of(scale)))
         if of_claims is not None and _progress(of_claims, store) > _progress(scale, store):
             with suppress(UsageError):  # where they misread the folder, the table starts anew
-                scale = asked.found(own_splits=False)
+                scale = asked.found(own_splits=False, copies=False)
         settings = Comparison.on(scale).settings
         found = survey(settings.data)
         # the supervised reference trains on these alone
@@ -64,7 +64,7 @@ class TableImages:
 def _as_for_claims(asked: Scale, download: bool) -> Scale | None:
     """Return the official archive, or the folder as the claims read it; None if they cannot."""
     try:
-        scale = asked.found(download, guarded=False)
+        scale = asked.found(download, guarded=False, copies=False)
     except UsageError:
         if asked.official is not None:
             raise

@@ -1,4 +1,4 @@
-"""How long missing trials will take, from a few steps in the workers that would run them."""
+"""The steps of missing trials, and their time from a few steps in the workers that would run them."""
 
 import heapq
 from collections.abc import Iterable, Mapping
@@ -6,9 +6,11 @@ from typing import Any
 
 from stopgrad._utils.progress import display, phase, warn
 from stopgrad.config.resolve import resolve
+from stopgrad.data.standard.digits import PARTS
 from stopgrad.lab.ledger.executors import executor_named, wait_for
 from stopgrad.lab.ledger.protocols import Protocol
 from stopgrad.lab.ledger.runner import Job
+from stopgrad.lab.ledger.scale import Scale
 from stopgrad.lab.ledger.schema import Result, Trial
 from stopgrad.lab.ledger.store import TrialStore
 from stopgrad.runs.memory import freed_memory_kept
@@ -16,6 +18,24 @@ from stopgrad.runs.processes import launch
 from stopgrad.stored.checkpoint import load_checkpoint
 from stopgrad.stored.run import RunFolder
 from stopgrad.training.pretrain import complete, prepare
+
+
+def steps_of(jobs: Iterable[Job], scale: Scale | None) -> dict[str, int]:
+    """Return name -> training steps, from the settings alone. ``scale`` is None on digits.
+
+    Jobs that are not one training are left out. A folder that has not been found counts as large enough.
+    """
+    steps = {}
+    for job in jobs:
+        if (changes := job.trial.arguments if job.trial.function is None else job.timed_as) is None:
+            continue
+        settings = resolve(changes)
+        images = PARTS["train"][1] if scale is None else scale.training_images
+        if scale and images and not settings.evaluation.hold_out and not settings.data.limit:
+            images += scale.validation_images
+        if known := [count for count in (images, settings.data.limit) if count]:
+            steps[job.name] = settings.epochs * (min(known) // settings.batch_size)
+    return steps
 
 
 def seconds_of(jobs: Iterable[Job], store: TrialStore, executor: str = "processes") -> dict[str, float]:

@@ -25,7 +25,7 @@ from stopgrad.evaluation.measures import materialise
 from stopgrad.lab.ledger.features.encoder import on_features
 from stopgrad.lab.ledger.features.training import FeatureTraining
 from stopgrad.lab.ledger.stages import Stages
-from stopgrad.lab.ledger.trials import as_begun
+from stopgrad.lab.ledger.trials import as_begun, require_whole_batches
 from stopgrad.lab.ledger.vectors import Vectors
 from stopgrad.methods.method import Learner, Nodes
 from stopgrad.methods.precision import threads_of_an_operation
@@ -90,7 +90,9 @@ class Training:
         ``loss`` computes the loss from the nodes of a step; by default it is the method's own.
         """
         with nullcontext() if loss is None else _replaced(self.session.learner, loss):
-            yield from self.trainer.steps(epochs * len(self.trainer.batches))
+            for nodes in self.trainer.steps(epochs * len(self.trainer.batches)):
+                require_whole_batches(self.trainer.state.parts, self.settings, self.folder)
+                yield nodes
 
     def finish(self) -> None:
         """Train until all epochs of the settings are done. Each is one of the trial's `Stages`."""

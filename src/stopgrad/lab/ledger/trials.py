@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from stopgrad._utils.locks import file_lock
 from stopgrad.diagnostics.diagnosis import COLLAPSES
 from stopgrad.errors import UsageError
-from stopgrad.lab.ledger.schema import Function, Result, Trial
+from stopgrad.lab.ledger.schema import ONLY_SPEED, Function, Result, Trial
 
 if TYPE_CHECKING:
     from stopgrad.config.schema import RunSettings
@@ -50,14 +50,13 @@ def train(
     from stopgrad.lab.ledger.linear_evaluation import evaluate
     from stopgrad.lab.ledger.protocols import Protocol
     from stopgrad.stored.run import Run
-    from stopgrad.training.pretrain import run
 
     settings = as_begun(resolve(arguments), kept)
     if on_features(settings):
         summary, epochs = FeatureTraining(settings).run()
         return Result(numbers_of(summary), series_of(epochs))
     with run_folder(kept) as folder:
-        summary = run(settings, folder, resume=True, show_progress=False)
+        summary = pretrain(settings, folder)
         numbers = numbers_of(summary)
         if linear is not None and "linear_probe" in numbers:
             numbers["linear_probe_ours"] = numbers.pop("linear_probe")
@@ -68,11 +67,40 @@ def train(
         return Result(numbers, series_of(Run(folder).epochs))
 
 
+def pretrain(settings: "RunSettings", folder: Path) -> dict[str, Any]:
+    """Run or resume a pretraining, and return its summary; `UsageError` as `require_whole_batches`."""
+    from stopgrad.stored.checkpoint import load_checkpoint
+    from stopgrad.stored.run import RunFolder
+    from stopgrad.training.pretrain import run
+
+    def check() -> None:
+        if (checkpoint := RunFolder(folder).checkpoint).exists():
+            require_whole_batches(load_checkpoint(checkpoint).get("parts", 1), settings, folder)
+
+    check()
+    summary = run(settings, folder, resume=True, show_progress=False)
+    check()
+    return summary
+
+
+def require_whole_batches(parts: int, settings: "RunSettings", folder: Path | None) -> None:
+    """Raise `UsageError` if low memory has split a run's batches into more ``parts`` than its settings say.
+
+    Batch normalisation and the losses of a whole batch then saw fewer images, so it is another experiment.
+    """
+    if parts > settings.accumulate:
+        anew = "" if folder is None else f"delete {folder}, and "
+        raise UsageError(
+            f"too little memory: the batch was split into {parts} parts, which changes batch normalisation; "
+            f"{anew}use fewer --jobs or --set accumulate={parts}"
+        )
+
+
 def as_begun(settings: "RunSettings", kept: Path | None) -> "RunSettings":
     """Replace "auto" in precision, threads and compile by the values of any stopped run in ``kept``.
 
     A trial may resume on another kind of GPU, which would choose other values. It also keeps its
-    ``data.rules``, which a later release may have raised.
+    ``data.rules``, which a later release may have raised, and its settings `ONLY_SPEED`.
     """
     from stopgrad.config.parse import read_yaml
     from stopgrad.config.schema import validate
@@ -83,7 +111,7 @@ def as_begun(settings: "RunSettings", kept: Path | None) -> "RunSettings":
         return settings
     before = validate(read_yaml(RunFolder(kept).config))
     data = settings.data.but(rules=before.data.rules)
-    return settings.but(data=data, **{name: getattr(before, name) for name in automatic})
+    return settings.but(data=data, **{name: getattr(before, name) for name in (*automatic, *ONLY_SPEED)})
 
 
 def numbers_of(summary: Mapping[str, Any]) -> dict[str, float]:

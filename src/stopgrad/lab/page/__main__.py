@@ -81,6 +81,8 @@ def read(folder: Path, photographs: Path | None = None) -> list[Row]:
     rows = [_row(experiment, store) for experiment in EXPERIMENTS.values()]
     images = store.images_of_features
     rows = [replace(row, features=_at(row, store, "features", images)) for row in rows]
+    for copy in store.images_on("cifar10")[:1]:  # the archive or a copy, whichever has the most trials
+        rows = [replace(row, cifar10=_on_cifar10(row, store, copy)) for row in rows]
     if photographs is not None:
         store = TrialStore(photographs)
         if store.images is None:
@@ -123,6 +125,14 @@ def _at(row: Row, store: TrialStore, scale: str, images: str | None) -> Row | No
             chosen, compared="These trials have the settings of version 0.3: no arm is shortened."
         )
     there = _row(chosen, store)
+    return there if there.finished else None
+
+
+def _on_cifar10(row: Row, store: TrialStore, images: str | None) -> Row | None:
+    """Return the row at the scale cifar10, if any of its trials with today's protocol are there."""
+    if not row.experiment.trains:
+        return None
+    there = _row(row.experiment.at(replace(SCALES["cifar10"], images=images)), store)
     return there if there.finished else None
 
 

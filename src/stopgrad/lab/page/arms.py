@@ -62,7 +62,8 @@ def _arms(row: Row) -> list[str]:
 def _reading(row: Row) -> str:
     if not row.arms:
         return "We have no trials of this claim. Diamonds are the paper's numbers."
-    return SEE if row.experiment.kind == "training" else COMPUTED
+    data = row.experiment.paper_data and f" The paper's numbers are on {row.experiment.paper_data}."
+    return SEE + data if row.experiment.kind == "training" else COMPUTED
 
 
 Point = tuple[float, float, str]

@@ -1,7 +1,7 @@
 """The content of the ledger's pages, as plain text and tables. `markdown` and `html` only format it."""
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from typing import Any, get_args
 
@@ -29,14 +29,15 @@ COMMAND = "python -m stopgrad.lab.page --write"
 ABOUT = """\
 Every theorem, table and figure of the papers is an experiment. Its rule was fixed before the run, and only
 the rule gives the verdict. If a rule had to be corrected later, the experiment says what was wrong.
-Networks are trained on digits; other scales have a column of their own. None is the papers' setting. A
-claim is undecided if an interval lies on both sides of its limit, or if the runs are too short for the
+Networks are trained on digits; other scales have a column of their own. Only the scale cifar10 has the
+papers' networks and lengths. A claim
+is undecided if an interval lies on both sides of its limit, or if the runs are too short for the
 effect. It is not reachable if the set-up cannot show the effect. Both distinctions were made after the
 results on digits and photographs were known. The papers' numbers stand beside ours. Accuracies are from
 linear probes on test images. ± is the standard deviation over seeds. Intervals are 95 % confidence
 intervals, of paired differences where two arms are compared. They come from the bootstrap, or from
-Student's t for fewer than 5 seeds. A low accuracy never counts as collapse. Times are for one core. Click
-on a claim to see the numbers that decided."""
+Student's t for fewer than 5 seeds. A low accuracy never counts as collapse. Times are for one core, unless
+a GPU is named. Click on a claim to see the numbers that decided."""
 NAMES = {
     "tian2021": "Tian et al. 2021 (DirectPred)",
     "halvagal2023": "Halvagal et al. 2023 (IsoLoss)",
@@ -131,7 +132,16 @@ def _seeds(rows: Sequence[Row]) -> str:
 
 
 def _hours(found: Iterable[Record]) -> str:
-    return f"{sum(record.seconds for record in found) / 3600:.3g} hours of a core"
+    return _time(found, lambda seconds: f"{seconds / 3600:.3g} hours")
+
+
+def _time(found: Iterable[Record], words: Callable[[float], str]) -> str:
+    """Return the total time of the trials on a core, and of those on a GPU."""
+    seconds: dict[bool, float] = {}
+    for record in found:
+        seconds[record.on_gpu] = seconds.get(record.on_gpu, 0) + record.seconds
+    where = {False: "of a core", True: "on a GPU, which trials may have shared"}
+    return " and ".join(f"{words(own)} {where[gpu]}" for gpu, own in sorted((seconds or {False: 0}).items()))
 
 
 def _at_scale(rows: Sequence[Row], scale: str) -> Iterator[tuple[str, str]]:
@@ -139,7 +149,7 @@ def _at_scale(rows: Sequence[Row], scale: str) -> Iterator[tuple[str, str]]:
     both = [(row, row.elsewhere[scale]) for row in rows if scale in row.elsewhere]
     if not both:
         return
-    yield scale, str(both[0][1].experiment.images)
+    yield scale, both[0][1].experiment.images or "the official archive"
     yield f"time on {scale}", _hours(records(there for _, there in both))
     decided = [
         (here, there)
@@ -181,6 +191,7 @@ def notes(row: Row) -> dict[str, str]:
         "Digits and photographs": there.experiment.compared if there and there.verdict else "",
         "To decide it on photographs": to_decide(there) if there else "",
         "Added seeds on photographs": about_added_seeds(there) if there else "",
+        "Set-up on cifar10": row.cifar10.set_up if row.cifar10 else "",
     }
     return {heading: text for heading, text in found.items() if text}
 
@@ -244,10 +255,15 @@ def claims(rows: Sequence[Row]) -> Table:
             outcome(row),
             *(outcome_at(row, scale) for scale in others),
             "; ".join(f"{what} on {name}" for name, what in needs.items() if what) or NONE,
-            *(_minutes(one.seconds) if one else NONE for one in every.values()),
+            *(_minutes(one.seconds) + _gpu(one) if one else NONE for one in every.values()),
         )
 
     return Table(head, tuple(map(line, rows)))
+
+
+def _gpu(row: Row) -> str:
+    on_gpu = {record.on_gpu for record in row.finished}
+    return "" if True not in on_gpu else ", partly on a GPU" if False in on_gpu else " on a GPU"
 
 
 def arms(row: Row) -> Table:
@@ -269,9 +285,10 @@ def arms(row: Row) -> Table:
         columns.append((measures.label(name), *_cells(row, name, names)))
         for scale, there in row.elsewhere.items():
             columns.append((f"{scale}: {measures.label(name)}", *_cells(there, name, names)))
-        if any(name in numbers for numbers in theirs.values()):
-            said = [_given(name, theirs[arm][name]) if name in theirs.get(arm, {}) else NONE for arm in names]
-            columns.append((f"paper: {measures.label(name)}", *said))
+        for data, given in ((row.experiment.paper_data, theirs), *row.experiment.paper_at.values()):
+            if any(name in numbers for numbers in given.values()):
+                said = [_given(name, given[a][name]) if name in given.get(a, {}) else NONE for a in names]
+                columns.append((f"paper{data and ', '}{data}: {measures.label(name)}", *said))
     columns += _predicted(row, names, "theory")
     for scale, there in row.elsewhere.items():
         columns += _predicted(there, names, f"theory, {scale}")
@@ -287,6 +304,7 @@ def _cells(row: Row, name: str, arms: Iterable[str]) -> list[str]:
     found: dict[str, Mapping[Any, Record]] = {**row.records, CONTROL: row.control}
     added = row.experiment.added.arms if row.experiment.added else ()
     own_count = {arm.name for arm in row.experiment.arms if arm.seeds or arm.name in added}
+    own_count |= set(found) if row.missing else set()
     numbers = {arm: [record.result.numbers for record in found.get(arm, {}).values()] for arm in arms}
     return [_cell(name, own, counted=arm in own_count) for arm, own in numbers.items()]
 
@@ -308,7 +326,7 @@ def cost(row: Row) -> str:
     peaks = [record.peak_gib for record in row.finished if record.peak_gib is not None]
     peak = f", at most {max(peaks):.2g} GiB a process" if peaks else ""
     trials = f"{there} trial{'' if there == 1 else 's'}"
-    return f"{trials}, {_minutes(row.seconds)} of a core{peak}"
+    return f"{trials}, {_time(row.finished, _minutes)}{peak}"
 
 
 def origin(row: Row) -> str:

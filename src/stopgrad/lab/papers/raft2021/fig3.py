@@ -11,7 +11,7 @@ from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.rules import All, Greater, HoldsIf
 from stopgrad.lab.ledger.schema import MINUTES, QUICK, SEEDS, Arm, Experiment, Result
 from stopgrad.lab.ledger.statistics import summarise
-from stopgrad.lab.ledger.trials import as_begun, run_folder
+from stopgrad.lab.ledger.trials import as_begun, pretrain, run_folder
 from stopgrad.lab.page import traces
 from stopgrad.lab.papers.raft2021.common import ADAM, METHODS, settings
 from stopgrad.theory.figures import style
@@ -45,10 +45,9 @@ def _projections(changes: Mapping[str, Any], kept: Path | None) -> np.ndarray:
     """Train a network and return the projections of the N test images. (N, D)"""
     from stopgrad.config.resolve import resolve
     from stopgrad.stored.run import RunFolder
-    from stopgrad.training.pretrain import run
 
     with run_folder(kept) as folder:
-        run(as_begun(resolve(changes), folder), folder, resume=True, show_progress=False)
+        pretrain(as_begun(resolve(changes), folder), folder)
         with np.load(RunFolder(folder).evaluation) as arrays:
             return np.asarray(arrays["z"])
 

@@ -71,6 +71,7 @@ TBL1 = Trained(
         *(Arm(f"{method}, {q}", settings(method, q)) for q in (*TAUGHT, "none") for method in METHODS),
     ),
     paper_numbers=TABLE1,
+    paper_data="CIFAR-10",
     picture=TABLE,
     rule=_claim(),
     rule_at={"features": _claim(features=True)},

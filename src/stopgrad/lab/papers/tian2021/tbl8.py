@@ -17,30 +17,34 @@ def _long(name: str, method: str, epochs: str) -> Arm:
     return Arm(f"{name}, {epochs} epochs", {"method": method} | LENGTHS[epochs], AT_SCALE[epochs])
 
 
+def _half(*rows: tuple[float, float, float]) -> dict[str, dict[str, float]]:
+    """Return the paper's numbers on one data set, from a row for each of the `METHODS`."""
+    return {
+        f"{name}, {epochs} epochs": {PROBE: row[column]}
+        for column, epochs in enumerate((100, 300, 500))
+        for name, row in zip(METHODS, rows, strict=True)
+    }
+
+
+STL10 = _half((0.7506, 0.7525, 0.7525), (0.7786, 0.7877, 0.7886), (0.7754, 0.7990, 0.8028))
+CIFAR10 = _half((0.8449, 0.8857, 0.8933), (0.8521, 0.8888, 0.8952), (0.8493, 0.8883, 0.8956))
+BEAT_LEARNED = tuple(Greater(f"freq {freq}, 300 epochs", "learned, 300 epochs", PROBE) for freq in (1, 5))
+
 TBL8 = Trained(
     id="tian2021-tbl8",
     section="section 4, Table 8",
     title="Longer training, and gradient steps between",
-    claim="DirectPred is still better than a learned linear predictor in longer training. With gradient "
-    "steps between its updates (freq 5), it is even better. The arms are named by the paper's epochs; we "
-    "train 24 for every 100.",
+    claim="DirectPred is still better than a learned linear predictor in longer training. On STL-10, it is "
+    "even better with gradient steps between its updates (freq 5). The arms are named by the paper's epochs; "
+    "on digits we train 24 for every 100.",
     arms=tuple(_long(name, method, epochs) for epochs in LENGTHS for name, method in METHODS.items()),
     arms_at=dict.fromkeys(FULL_SCALES, LONGEST),
-    paper_numbers={
-        "learned, 100 epochs": {PROBE: 0.7506},
-        "freq 1, 100 epochs": {PROBE: 0.7786},
-        "freq 5, 100 epochs": {PROBE: 0.7754},
-        "learned, 300 epochs": {PROBE: 0.7525},
-        "freq 1, 300 epochs": {PROBE: 0.7877},
-        "freq 5, 300 epochs": {PROBE: 0.7990},
-        "learned, 500 epochs": {PROBE: 0.7525},
-        "freq 1, 500 epochs": {PROBE: 0.7886},
-        "freq 5, 500 epochs": {PROBE: 0.8028},
-    },
-    corrected=NARROWED,
-    rule=All(
-        *(Greater(f"freq {freq}, 300 epochs", "learned, 300 epochs", PROBE) for freq in (1, 5)),
-        Greater("freq 5, 300 epochs", "freq 1, 300 epochs", PROBE),
-    ),
+    paper_numbers=STL10,
+    paper_data="STL-10",
+    paper_at={"cifar10": ("CIFAR-10", CIFAR10)},
+    corrected=f"{NARROWED}; it demanded on all data that freq 5 beats freq 1, which the paper's own numbers "
+    "show only on STL-10",
+    rule=All(*BEAT_LEARNED),
+    rule_at={"stl10": All(*BEAT_LEARNED, Greater("freq 5, 300 epochs", "freq 1, 300 epochs", PROBE))},
     cost_minutes=(15 + 3 * 15) * MINUTES,
 )

@@ -123,7 +123,7 @@ def main() -> None:
     bases = {
         "digits, convnet-s": FIG4.base,
         "CIFAR-10, convnet-s": photographs.base("tian2021"),
-        RESNET: named("cifar10", given.data).found().base(FIG4.paper),
+        RESNET: named("cifar10", given.data).found(copies=False).base(FIG4.paper),
     }
     cases = {name: measure(name, base) for name, base in bases.items()}
     print(page := report(cases))
