@@ -176,12 +176,7 @@ def identity_of(spec: Mapping[str, Any]) -> str:
 
 
 def _anywhere(argument: Any) -> Any:
-    """Return an argument of a trial. From settings of a run, it removes the folder of the data.
-
-    ``compile: auto`` counts as none, because it chooses only how a GPU launches the same steps.
-    """
-    if isinstance(argument, Mapping) and argument.get("compile") == "auto":
-        argument = {**argument, "compile": "none"}
+    """Return an argument of a trial. From settings of a run, it removes the folder of the data."""
     if isinstance(argument, Mapping) and "dir" in argument.get("data", {}):
         return {**argument, "data": {**argument["data"], "dir": None}}
     return argument
