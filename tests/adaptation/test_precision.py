@@ -4,6 +4,7 @@ import os
 import shutil
 import subprocess
 import sys
+from itertools import product
 
 import numpy as np
 import pytest
@@ -13,12 +14,14 @@ from PIL import Image
 import stopgrad as sg
 from stopgrad.config.facts import Machine
 from stopgrad.config.machine import frozen_precision
+from stopgrad.embedding import static_batches
 from stopgrad.embedding.cheap import CheapHead, held_out_vectors
 from stopgrad.embedding.on_demand import CheapVectors
 from stopgrad.embedding.vector_store import RECORD, VectorStore
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.migrations.settings import migrate_settings
+from stopgrad.networks.adapted import Source
 from stopgrad.stored.run import Run, RunFolder
 
 from .savings import take
@@ -53,7 +56,7 @@ def run(made, tmp_path, monkeypatch):
 
 
 def test_auto_asks_the_hardware(monkeypatch):
-    for bf16, device, expected in [(True, "cpu", "bf16"), (False, "cpu", "fp32"), (True, "cuda", "fp32")]:
+    for (bf16, expected), device in product([(True, "bf16"), (False, "fp32")], ["cpu", "cuda"]):
         imitate(monkeypatch, bf16)
         assert frozen_precision("auto", torch.device(device)) == expected
         assert frozen_precision("fp32", torch.device(device)) == "fp32"
@@ -113,6 +116,24 @@ def test_a_vector_does_not_depend_on_its_batch_or_order(run):
     apart = [sg.embed(run, data=images[rows], quiet=True).vectors for rows in ([4], [9, 0, 7])]
     distances = np.linalg.norm(np.concatenate(apart) - together[[4, 9, 0, 7]], axis=1)
     assert distances.max() < 0.01 * np.linalg.norm(together, axis=1).min()
+
+
+def test_static_batches_give_the_same_run(stripes, sources, tmp_path, monkeypatch):
+    take(monkeypatch, "vectors", "cheap head")
+    given = SMALL | {"views": 2, "precision": "fp32", "sources": sources, "quiet": True}
+    sg.adapt(stripes, tmp_path / "usual", **given)
+    usual = sg.embed(tmp_path / "usual", quiet=True).vectors
+    monkeypatch.setattr(static_batches, "DEVICES", ("cpu",))
+    monkeypatch.setattr(static_batches, "MOST", 32)
+    sizes, of_window = set(), Source.of_window
+    monkeypatch.setattr(Source, "of_window", lambda own, x: sizes.add(len(x)) or of_window(own, x))
+    monkeypatch.setattr("stopgrad.embedding.run_cache._agree", lambda *_: True)  # it has batches of its own
+    sg.adapt(stripes, tmp_path / "static", **given)
+    static = sg.embed(tmp_path / "static", quiet=True).vectors
+    assert sizes - {1} == {32}  # single images show how wide a layer is
+    assert moved_by(static @ static.T, usual @ usual.T) < 0.01
+    heads = [CheapHead.read(RunFolder(tmp_path / name)) for name in ("usual", "static")]
+    torch.testing.assert_close(heads[1].centre, heads[0].centre, atol=1e-4, rtol=1e-3)
 
 
 def test_copies_share_a_vector_however_each_was_rounded():

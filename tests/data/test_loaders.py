@@ -60,6 +60,14 @@ def test_only_a_long_pass_starts_processes(workers, many, by, monkeypatch):
     assert set(multiprocessing.active_children()) <= before
 
 
+@forking
+@pytest.mark.parametrize("for_gpu", [False, True])
+def test_a_gpu_gets_processes_for_a_shorter_pass(for_gpu, monkeypatch):
+    monkeypatch.setattr(loaders, "WORTH_FORKING", 0)
+    _, process, _ = list(read_once(reader, PART, 2, for_gpu))[-1]
+    assert (process != os.getpid()) == for_gpu
+
+
 @posix
 def test_a_forked_worker_does_not_free_the_garbage_of_its_parent():
     """An AVIF decoder or a session of onnxruntime would wait for threads that the worker does not have."""

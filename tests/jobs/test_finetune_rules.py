@@ -139,6 +139,13 @@ def test_the_moving_average_gets_its_say_in_the_second_half():
     assert says == pytest.approx([0, 0, 0.5, 1])
 
 
+def test_a_step_of_self_training_reads_no_value_from_the_device():
+    learner = learner_with([[0.9, 0.1]] * 6).to("meta")  # it has none
+    views, labels = [torch.zeros(6, 4, device="meta")] * 2, torch.full((6,), -1, device="meta")
+    learner.after_step(nodes := learner(views, labels, torch.arange(6)), 0.9)
+    assert [t.shape for t in nodes.t] == [(6, 2)] * 2
+
+
 def test_early_steps_see_only_images_that_have_a_class():
     training_set = TrainingSet.of_noise(["a", "b"], 100, 1, 4)
     training_set.labels[10:], training_set.pseudo_labels[40:], training_set.checked[30:40] = -1, 0, True

@@ -58,8 +58,17 @@ def test_float32_uses_the_linear_layers_of_onednn(monkeypatch):
         assert nn.Linear(2, 2)(torch.ones(1, 2)) == "oneDNN"
 
 
-@on_x86
-def test_faint_details_pass_the_first_convolution():
+def test_float32_does_without_the_private_operator(monkeypatch):
+    monkeypatch.setattr(torch.ops, "mkldnn", object())
+    layer, x = nn.Linear(2, 2), torch.ones(1, 2)
+    with fast_kernels("fp32", CPU):
+        found = layer(x)
+    assert torch.equal(found, layer(x))
+
+
+@pytest.mark.parametrize("processor", ["AVX2", "SVE256"])
+def test_faint_details_pass_the_first_convolution(processor, monkeypatch):
+    monkeypatch.setattr(torch.backends.cpu, "get_cpu_capability", lambda: processor)
     edges, images = nn.Conv2d(1, 4, 3, bias=False).requires_grad_(False), 2 + 0.01 * torch.rand(1, 1, 8, 8)
     edges.weight -= edges.weight.mean((2, 3), keepdim=True)
     with fast_kernels("bf16", CPU):

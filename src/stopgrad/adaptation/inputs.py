@@ -30,6 +30,7 @@ from stopgrad.adaptation.sources import (
     rounding,
     small_images,
 )
+from stopgrad.adaptation.static_passes import passes_on
 from stopgrad.config.adapt import AdaptSettings, Detail
 from stopgrad.config.auto import AMPLE, work_in
 from stopgrad.config.machine import describe_device, frozen_precision, speed
@@ -71,7 +72,7 @@ class AdaptInputs:
                 raise no_batches(data)
             settings = settings.but(data=settings.data.but(**dataset.decided))
             found, notes = on_first(fabric, partial(find_sources, settings.sources, settings.drop_registers))
-        return cls(settings, fabric, dataset, found, notes, Passes(fabric.device, settings.data.workers))
+        return cls(settings, fabric, dataset, found, notes, passes_on(fabric.device, settings.data.workers))
 
     def download(self) -> float:
         """Download the missing weights. Return the seconds that this took, which a time limit leaves out."""

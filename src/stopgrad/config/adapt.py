@@ -91,9 +91,9 @@ class AdaptSettings(StoredSettings):
     device: Device = "auto"
     """Device to compute on. auto uses a GPU if there is one."""
     precision: Literal["auto", "fp32", "bf16"] = "auto"
-    """Number format of the pretrained networks, now and whenever the run is used. auto: bf16 on each CPU that
-    computes fast with it, else fp32. It becomes fp32 if the run is made on another device, or if bf16 is too
-    coarse for the images."""
+    """Number format of the pretrained networks, now and whenever the run is used. auto: bf16 on each GPU or
+    CPU that computes fast with it, else fp32. It becomes fp32 if the run is made on another device, or if
+    bf16 is too coarse for the images."""
     brief: bool = False
     """Do not compare the encoder with the frozen network, and without labels measure it on few images."""
     keep_features: bool = False

@@ -47,11 +47,8 @@ def _onednn_has_bf16() -> bool:
 
 
 def frozen_precision(name: str, device: torch.device) -> str:
-    """Return the precision of an adapted encoder's networks.
-
-    "auto" is float32 on a GPU, whose kernels depend on the batch: bfloat16 would give copies other vectors.
-    """
-    return "fp32" if name == "auto" and device.type != "cpu" else resolve_precision(name, device.type)
+    """Return the precision of an adapted encoder's networks. "auto" is bfloat16 if the device has it."""
+    return resolve_precision(name, device.type)
 
 
 def resolve_precision(

@@ -24,6 +24,8 @@ AHEAD = 256
 """Threads read at least this many images ahead."""
 MANY, WORTH_PROCESSES = 20_000, 20.0
 """A pass starts processes only for more images than this, which take more seconds than this to read."""
+WORTH_FORKING = 2.0
+"""These seconds are enough if a GPU waits for the images, and processes start as copies of this one."""
 
 
 def workers_for(part: Part, workers: int | None = None) -> int:
@@ -62,7 +64,7 @@ class Loader(Generic[Task, Result]):
                 pin_memory=self._pinned,
             )
         if self._loader is None:
-            yield from _in_threads(self._read, tasks, self._threads, 2 * self._threads)
+            yield from in_threads(self._read, tasks, self._threads, 2 * self._threads)
             return
         self._tasks.tasks = list(tasks)
         for result in self._loader:
@@ -76,7 +78,7 @@ class Loader(Generic[Task, Result]):
 
 
 def read_once(
-    read: Callable[[range], Result], part: Part, workers: int | None = None
+    read: Callable[[range], Result], part: Part, workers: int | None = None, for_gpu: bool = False
 ) -> Generator[Result, None, None]:
     """Yield what ``read`` returns for consecutive ranges of a part's rows, of any length.
 
@@ -95,7 +97,10 @@ def read_once(
             each, before, done = min(now, before), now, rows.stop  # one slow range may be chance
             step = max(1, min(2 * step, AHEAD, int(0.05 / max(now, 1e-6))))
             rest = range(done, len(part))
-            long = workers > 1 and len(rest) > MANY and each * len(rest) > WORTH_PROCESSES
+            if for_gpu and processes.forks() and not is_remote(part.store):
+                long = workers > 1 and each * len(rest) > WORTH_FORKING
+            else:
+                long = workers > 1 and len(rest) > MANY and each * len(rest) > WORTH_PROCESSES
             if long or (workers and each >= SHORT):
                 step = 64 if long and is_remote(part.store) else max(4, min(64, int(0.05 / each)))
                 tasks = (rest[start : start + step] for start in range(0, len(rest), step))
@@ -104,7 +109,7 @@ def read_once(
                     with closing(Loader(partial(_read_task, read, part), part, workers)) as loader:
                         yield from loader(tasks)
                 else:
-                    yield from _in_threads(read, tasks, workers, max(2 * workers, AHEAD // step))
+                    yield from in_threads(read, tasks, workers, max(2 * workers, AHEAD // step))
                 return
 
 
@@ -113,9 +118,9 @@ def _read_task(read: Callable[[range], Result], part: Part, rows: range) -> Resu
         return read(rows)
 
 
-def _in_threads(
+def in_threads(
     read: Callable[[Task], Result], tasks: Iterable[Task], threads: int, ahead: int
-) -> Iterator[Result]:
+) -> Generator[Result, None, None]:
     """Yield the results in order, with at most ``ahead`` of them waiting."""
     if not threads:
         yield from map(read, tasks)

@@ -24,6 +24,7 @@ from stopgrad.data.files.caches.file_checks import Ints
 from stopgrad.data.sources import Part
 from stopgrad.data.views import scaled
 from stopgrad.embedding.squares import Squares
+from stopgrad.embedding.static_batches import StaticBatches, has_static_batches, static_size
 from stopgrad.errors import UsageError
 from stopgrad.evaluation._nearest import nearest
 from stopgrad.evaluation.forward import Forward
@@ -128,12 +129,18 @@ class EarlyLayers(nn.Module):
         squares = Squares(part, np.arange(len(part)), self.side, _quick(resize), True, b"", nothing)
         forward, rows = Forward(self.source.scale.device), list[int]()
         features = [torch.empty(0, sum(self.source.widths()))]
-        with closing(squares.read()) as reads:
+        is_static = has_static_batches(forward.device)
+        static = StaticBatches(forward, self, static_size(self.side))
+        with closing(squares.read(for_gpu=is_static)) as reads:
             for read in reads:
-                if read.new:
-                    rows += [seen.row for seen in read.new]
+                rows += [seen.row for seen in read.new]
+                if is_static:
+                    static.add(read.pixels)
+                elif read.new:
                     features += [forward(self, scaled(batch)) for batch in read.pixels.split(BATCH)]
                 progress.advance(len(read.new) + len(read.unreadable))
+        if is_static and rows:
+            features.append(static.outputs())
         return np.array(rows, np.int64), torch.cat(features)
 
 

@@ -16,6 +16,7 @@ from stopgrad._utils.devices import send
 from stopgrad.data.files.caches.file_checks import Ints
 from stopgrad.data.views import scaled
 from stopgrad.embedding.squares import Seen, Squares
+from stopgrad.embedding.static_batches import StaticBatches, has_static_batches, static_size
 from stopgrad.embedding.vector_store import RECORD, Records
 from stopgrad.errors import ReadFailure
 from stopgrad.evaluation.measures import Embedder
@@ -51,12 +52,13 @@ class Rounds:
         self._network, self._embedder = loaded.network(layer), loaded.embedder
         self._recognised: list[Seen] = []
         self._unreadable: dict[int, str] = {}
-        self._read = squares.read()
+        self._is_static = has_static_batches(self._embedder.device)
+        self._read = squares.read(for_gpu=self._is_static)
         self._batches = self._batched(len(squares.rows))
 
     def next(self, stops: Sized) -> Round:
         """Work for `SECONDS`, or until the vectors fill a block, or until ``stops`` is no longer empty."""
-        end, new, vectors, failure = time.monotonic() + SECONDS, list[Seen](), list[Floats](), None
+        end, new, vectors, failure = time.monotonic() + SECONDS, list[Seen](), list[Tensor](), None
         try:
             for own, pixels in self._batches:
                 if own:
@@ -68,7 +70,7 @@ class Rounds:
                     break
         except ReadFailure as error:
             failure = error
-        joined = np.concatenate(vectors) if new else np.empty((0, 0), np.float32)
+        joined = torch.cat(vectors).cpu().numpy() if new else np.empty((0, 0), np.float32)
         rows, recognised = [seen.row for seen in new], self._records(self._recognised)
         made = Round(rows, self._records(new), joined, recognised, self._unreadable, failure)
         self._recognised, self._unreadable = [], {}
@@ -98,13 +100,18 @@ class Rounds:
                 waiting, held = waiting[size:], [joined[size:]]
             yield [], pixels[:0]
 
-    def _embed(self, pixels: Tensor) -> Floats:
-        images = scaled(send(pixels, self._embedder.device))
-        return self._embedder.forward(self._network, images).numpy()
+    def _embed(self, pixels: Tensor) -> Tensor:
+        """Return the vectors of a batch. Those of a static one stay on the device."""
+        embedder = self._embedder
+        if self._is_static:
+            return StaticBatches(embedder.forward, self._network, batch_size(embedder)).start([pixels])
+        return embedder.forward(self._network, scaled(send(pixels, embedder.device)))
 
 
 def batch_size(embedder: Embedder) -> int:
     """Return the number of images that the network gets at once."""
+    if has_static_batches(embedder.device):
+        return static_size(embedder.size)
     if embedder.device.type != "cpu":
         return embedder.batch_size
     return min(embedder.batch_size, max(2, CPU_PIXELS // embedder.size**2))

@@ -70,6 +70,8 @@ def _precision_name(loaded: LoadedRun, asked: str) -> str:
     """Return "fp32" for the run's usual vectors, as all releases have, and another name for any others."""
     if asked in ("auto", loaded.usual_precision):
         return "fp32"
+    if asked == "bf16" and loaded.learner is not None:  # up to release 0.6, "bf16" rounded the pixels too
+        return "bf16 after the first layer"
     return "only fp32" if asked == "fp32" else asked
 
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Hashable
 from contextlib import ExitStack
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -10,6 +10,7 @@ import numpy as np
 from torch import Tensor
 
 from stopgrad._utils.progress import phase
+from stopgrad.config.machine import frozen_precision
 from stopgrad.data.describe import crop_notes
 from stopgrad.data.files.caches.file_checks import Ints
 from stopgrad.data.files.storage import Place, check_writable
@@ -18,8 +19,10 @@ from stopgrad.embedding.cache import Options, VectorCache
 from stopgrad.embedding.export import VectorExport
 from stopgrad.embedding.images import ImageSet
 from stopgrad.embedding.on_demand import FullVectors
+from stopgrad.embedding.static_batches import has_static_batches
 from stopgrad.embedding.vector_store import AGAIN, Records
 from stopgrad.errors import UsageError
+from stopgrad.networks.kernels import fast_kernels
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.runs.processes import ONE_PROCESS, found_once, of_all, on_first, peers
 
@@ -37,6 +40,7 @@ def run(
         UsageError: if no image can be read, ``out`` cannot be written, or the processes see different input.
         PeerLost: if another process has ended.
     """
+    loaded, options = _in_precision(loaded, options)
     if fabric is None or not _agree(fabric, str(out)):  # each process has a file of its own
         fabric = ONE_PROCESS
     with peers(fabric, AGAIN), ExitStack() as stack:
@@ -58,6 +62,19 @@ def run(
             counts = on_first(fabric, partial(_write, images, cache, export, thumbnails))
     about = {"run": name, "out": str(out), "layer": options.layer}
     return Embedding(about | counts, out) if fabric.is_global_zero else Embedding({})
+
+
+def _in_precision(loaded: LoadedRun, options: Options) -> tuple[LoadedRun, Options]:
+    """Choose the precision of a trained encoder. On a GPU, "auto" is bfloat16 if it was trained in that."""
+    precision, device = options.precision, loaded.embedder.device
+    if loaded.learner is None:  # the sources of an adapted one have theirs
+        return loaded, options
+    if precision == "auto" and has_static_batches(device) and loaded.settings.precision == "bf16":
+        precision = frozen_precision("auto", device)
+    if precision != "bf16":
+        return loaded, options
+    embedder = replace(loaded.embedder, autocast=partial(fast_kernels, precision, device))
+    return replace(loaded, embedder=embedder), options._replace(precision=precision)
 
 
 def in_memory(images: ImageSet, cache: VectorCache, name: object) -> Embedding:

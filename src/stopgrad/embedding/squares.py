@@ -72,7 +72,7 @@ class Squares:
     how: bytes
     contents: Ints
 
-    def read(self) -> Generator[Read, None, None]:
+    def read(self, for_gpu: bool = False) -> Generator[Read, None, None]:
         """Yield all images in order, a few at a time; `ReadFailure` if the machine cannot read one."""
         index = torch.from_numpy(self.rows)
         if self.part.images is not None:
@@ -80,7 +80,7 @@ class Squares:
                 seen = [Seen(i, NO_CONTENT, is_cut_off(self.part[i], self.resize)) for i in rows.tolist()]
                 yield Read(resize_square(self.part.images[rows], self.size, self.resize), seen, [], {})
         else:
-            yield from read_once(partial(self._from_files, self.part), self.part.take(index))
+            yield from read_once(partial(self._from_files, self.part), self.part.take(index), for_gpu=for_gpu)
 
     def _from_files(self, part: Part, places: range) -> Read:
         squares = [np.empty((0, part.channels, self.size, self.size), np.uint8)]

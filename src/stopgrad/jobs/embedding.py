@@ -59,7 +59,8 @@ def embed(
         layer: "h" for the encoder's features, "z" for the projections.
         device: "auto", "cpu", "cuda" or "mps".
         precision: "fp32", or "bf16", which is faster on some machines but keeps only about three digits.
-            "auto" is the setting of an adapted run, and "fp32" for a trained one.
+            "auto" is the setting of an adapted run. For a trained one it is "fp32", but "bf16" on CUDA if the
+            run was trained in that.
         quiet: whether to hide the progress.
         fast: whether to decode large JPEGs at a smaller size, which changes their vectors a little.
         distributed: whether the processes of torchrun or srun share the work. All must then make this call.

@@ -107,7 +107,9 @@ class SelfTrainingLearner(Learner):
         """Compute the features, the probabilities of the moving average, and as ``taught`` the scores."""
         h = self.encoder(x)
         scores = self.classifier(h)
-        guessed = self.average(x) if self.say else scores.detach()
+        guessed = scores.detach()
+        if not self.say.is_cpu or self.say:  # reading it would wait for a GPU, so there both are computed
+            guessed = torch.where(self.say > 0, self.average(x), guessed)
         return Branch(h, h, h, guessed.float().softmax(1), scores)
 
     def join(

@@ -21,28 +21,31 @@ def fast_kernels(precision: str | None, device: torch.device) -> Iterator[None]:
         return
     half = precision == "bf16"
     # the speeds were measured on x86, and other builds of PyTorch have other libraries
-    onednn = torch.backends.mkldnn.is_available() and "AVX" in torch.backends.cpu.get_cpu_capability()
+    x86 = device.type == "cpu" and "AVX" in torch.backends.cpu.get_cpu_capability()
+    onednn = x86 and torch.backends.mkldnn.is_available()
+    # the operator is private, so a release of PyTorch may drop it
+    is_replaced = half or (onednn and hasattr(torch.ops.mkldnn, "_linear_pointwise"))
     with (
         torch.no_grad(),
         torch.autocast(device.type, torch.bfloat16 if half else None, enabled=half),
-        _Kernels(half) if onednn and device.type == "cpu" else nullcontext(),
+        _Kernels(half, onednn) if is_replaced else nullcontext(),
     ):
         yield
 
 
 class _Kernels(TorchFunctionMode):
-    """Replaces some functions of torch during one pass of a network on a CPU."""
+    """Replaces some functions of torch during one pass of a network."""
 
-    def __init__(self, half: bool) -> None:
+    def __init__(self, half: bool, onednn: bool) -> None:
         super().__init__()
-        self._half, self._at_pixels = half, True
+        self._half, self._onednn, self._at_pixels = half, onednn, True
 
     def __torch_function__(
         self, func: Callable[..., Any], types: Any, args: Sequence[Any] = (), kwargs: Any = None
     ) -> Any:
         if not self._half:
             func = _linear if func is functional.linear else func
-        elif func is functional.scaled_dot_product_attention:
+        elif func is functional.scaled_dot_product_attention and self._onednn:
             func = _attention
         elif func is functional.conv2d and self._at_pixels:
             func, self._at_pixels = _first_convolution, False
@@ -53,7 +56,7 @@ def _first_convolution(input: Tensor, *more: Any, **options: Any) -> Tensor:
     """Keep float32 for the pixels, whose faint details bfloat16 would round away."""
     # A single image may get another kernel, and the later layers would magnify its different rounding.
     images = input if len(input) > 1 else torch.cat([input, input])
-    with torch.autocast("cpu", enabled=False):
+    with torch.autocast(input.device.type, enabled=False):
         return functional.conv2d(images, *more, **options)[: len(input)]
 
 

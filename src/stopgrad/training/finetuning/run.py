@@ -80,6 +80,8 @@ def seconds_of_step(
         session = open_session(settings, fabric, training_set, None, module)
         seconds: float = fabric.broadcast(build_trainer(session, None, None).pace())
     assert settings.self_training is not None
+    if fabric.device.type != "cpu":  # there, the moving average has its pass from the first step on
+        return seconds
     return seconds * (1 + GUESSING * (1 - settings.self_training.begin))
 
 
