@@ -8,7 +8,7 @@ import os
 import shutil
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -73,7 +73,7 @@ def check(images: Path, work: Path, device: str, rehearse: bool) -> dict[str, An
     the similarities of the vectors of two runs, ``copies`` the vectors of equal images in other files, and
     ``finetune`` the losses.
     """
-    networks, size = (("test_resnet",), 16) if rehearse else (("vit_tiny_patch16_224", "resnet18"), 96)
+    networks, size = (("test_vit",), 32) if rehearse else (("vit_tiny_patch16_224", "resnet18"), 96)
     with _scratch(work, rehearse) as place:
         few = _few(images / "train", place / "few", 6 if rehearse else 30)
         sources = [_source(network, size, place) for network in networks]
@@ -116,8 +116,14 @@ def check(images: Path, work: Path, device: str, rehearse: bool) -> dict[str, An
 def _scratch(work: Path, rehearse: bool) -> Iterator[Path]:
     """Yield an empty folder, which holds the user's cache too."""
     work.mkdir(parents=True, exist_ok=True)
-    as_on_gpu = patch.multiple(static_batches, DEVICES=("cpu",), MOST=16) if rehearse else nullcontext()
-    with TemporaryDirectory(dir=work) as place, patch.dict(os.environ, XDG_CACHE_HOME=place), as_on_gpu:
+    with (
+        TemporaryDirectory(dir=work) as place,
+        patch.dict(os.environ, XDG_CACHE_HOME=place),
+        ExitStack() as stack,
+    ):
+        if rehearse:
+            stack.enter_context(patch.multiple(static_batches, DEVICES=("cpu",), MOST=8))
+            stack.enter_context(patch("stopgrad.adaptation.sources.LOOKED_AT", 8))
         yield Path(place)
 
 
