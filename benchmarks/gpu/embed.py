@@ -62,6 +62,7 @@ def measure(images: Path, work: Path, device: str, rehearse: bool) -> dict[str, 
                 "least_cosine_with_timm": _least_cosine(ours, theirs),
                 "least_cosine_with_float32": _least_cosine(half, exact),
                 "copies_are_equal": torch.equal(half[:COPIES], half[-COPIES:]),
+                "difference_of_copies": _relative(half[-COPIES:], half[:COPIES]),
             }
     return {"network": f"{network}, random weights", "workers": processors(), "sizes": results}
 
@@ -196,12 +197,13 @@ def _finetuned(run: Path, images: Path, device: Any, precision: str, rehearse: b
     """Return the last loss of a fine-tuning from the labels of two thirds of the images."""
     files = [file for number, file in enumerate(sorted(images.glob("*/*"))) if number % 3]
     labels = {f"{file.parent.name}/{file.name}": file.parent.name for file in files}
-    summary = jobs.finetune(
-        run, labels, run.with_name(f"tuned-{precision}"), device=device, precision=precision, quiet=True,
+    out = RunFolder(run.with_name(f"tuned-{precision}"))
+    jobs.finetune(
+        run, labels, out.path, device=device, precision=precision, quiet=True,
         model="convnet-s" if rehearse else "resnet-s", view_size=32, epochs=1 if rehearse else 4,
         batch_size=16 if rehearse else 32, optimizer={"name": "sgd", "lr": 0.01, "momentum": 0.9},
     )  # fmt: skip
-    return float(summary["loss"])
+    return float(Run(out.small_run if out.small_run.exists() else out.path).summary["loss"])
 
 
 def _least_cosine(first: Tensor, second: Tensor) -> float:
