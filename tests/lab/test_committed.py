@@ -9,6 +9,7 @@ import pytest
 
 from stopgrad.lab.ledger import runner
 from stopgrad.lab.ledger.comparison import FIRST_RECIPE, Comparison, try_rate
+from stopgrad.lab.ledger.deciding import to_decide
 from stopgrad.lab.ledger.rows import Row, read_row
 from stopgrad.lab.ledger.scale import OWN_SPLIT_RULES, SCALES
 from stopgrad.lab.ledger.store import DEFAULT, TrialStore
@@ -56,6 +57,17 @@ def test_the_candidates_that_win_in_the_stored_trials_have_their_seeds(name, com
     if "conditional" in found:
         found = found["conditional"]["statistics"]["parts"][0]["statistics"]
     assert min(len(row.records[arm]) for arm in found["chosen"].values()) == 3
+
+
+def test_the_hours_that_would_decide_a_claim_are_not_called_core_hours_after_a_gpu(committed):
+    row = read_row(
+        EXPERIMENTS["tian2021-tbl6"].at(replace(SCALES["photographs"], images=CHOSEN_ON)), committed
+    )
+    records = {
+        arm: {seed: replace(record, hardware="Some GPU and CPU (AVX2)") for seed, record in own.items()}
+        for arm, own in row.records.items()
+    }
+    assert "more hours with a GPU" in to_decide(replace(row, records=records))
 
 
 @pytest.mark.parametrize("pictures", [False, pytest.param(True, marks=pytest.mark.slow)])

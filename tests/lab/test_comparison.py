@@ -15,7 +15,7 @@ from stopgrad.data.augment import ColorJitter, Grayscale, RandomResizedCrop
 from stopgrad.lab.ledger import comparison
 from stopgrad.lab.ledger.comparison import FIRST_RECIPE, METHODS, RECIPE, REFERENCES, RIVALS, Comparison
 from stopgrad.lab.ledger.scale import SCALES
-from stopgrad.lab.ledger.schema import Result
+from stopgrad.lab.ledger.schema import ONLY_SPEED, Result
 from stopgrad.lab.ledger.training import Training
 from stopgrad.lab.page import comparison as shown
 from stopgrad.networks.convnets import WIDTHS
@@ -99,7 +99,8 @@ def test_the_defaults_are_those_of_the_stored_trials(file, changes, rates, store
     jobs = {job.name: job for job in table.long_runs(store).values()}
     for method in table.methods:
         today = resolve(changes_of(jobs[f"{method}, seed 1"]))
-        assert today.model_dump() == validate(wrote["shared"] | wrote[method]).model_dump()
+        then = validate(wrote["shared"] | wrote[method])
+        assert today.model_dump(exclude=set(ONLY_SPEED)) == then.model_dump(exclude=set(ONLY_SPEED))
     views = today.make_views()
     assert views.first == views.second
     assert views.first == (

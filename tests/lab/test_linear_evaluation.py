@@ -9,6 +9,7 @@ from sklearn.metrics import top_k_accuracy_score
 from sklearn.preprocessing import StandardScaler
 from torch import nn
 from torch.nn.functional import cross_entropy
+from torch.utils._python_dispatch import TorchDispatchMode
 
 from stopgrad.config.resolve import resolve
 from stopgrad.lab.ledger import linear_evaluation
@@ -68,6 +69,25 @@ def test_a_stopped_evaluation_resumes_and_reports_the_papers_epoch(
     with pytest.raises(IndexError):
         fit("stopped", [0.1, 0.9])
     assert fit("stopped", [0.3]) == (reported, fit("whole", [0.1, 0.9, 0.3])[1])
+
+
+def test_the_steps_on_fixed_features_copy_nothing_to_the_device(parts, tmp_path, monkeypatch):
+    """The meta device has no values, so a step that waits for one fails too."""
+
+    class Copies(TorchDispatchMode):
+        count = 0
+
+        def __torch_dispatch__(self, operator, types, args=(), kwargs=None):
+            made = operator(*args, **(kwargs or {}))
+            self.count += operator is torch.ops.aten._to_copy.default and made.device != args[0].device
+            return made
+
+    monkeypatch.setattr(Classifier, "_save", lambda *_: None)
+    monkeypatch.setattr(linear_evaluation, "accuracy", lambda *_: Accuracy(0.0, 0.0))
+    layer = nn.Linear(8, 8, device="meta")
+    with Copies() as copies:
+        Classifier(TIAN.but(epochs=2, batch_size=40), layer, 0, tmp_path / "saved").fit_features(*parts)
+    assert copies.count == 4 + 2  # both parts once, and the order of each epoch
 
 
 def test_the_online_classifier_learns_by_sgd_with_the_runs_schedule():

@@ -121,15 +121,16 @@ def to_decide(row: Row) -> str:
         return ""
     seeds = more_seeds(row)
     if seeds and seeds.chance >= POWER:
-        return f"About {_seeds_and_cost(seeds)} would decide it with a chance of {_percent(POWER)}."
+        return f"About {_seeds_and_cost(seeds, row)} would decide it with a chance of {_percent(POWER)}."
     if seeds and seeds.chance >= HOPELESS:
-        said = f"Even {_seeds_and_cost(seeds)} would decide it with a chance of only {_percent(seeds.chance)}"
+        chance = _percent(seeds.chance)
+        said = f"Even {_seeds_and_cost(seeds, row)} would decide it with a chance of only {chance}"
     else:
         said = "More seeds are unlikely to decide it"
     if longer := longer_runs(row):
         return (
             f"{said}; the rule can refute it after {longer.steps:,} steps, which would take about "
-            f"{_rounded(longer.hours)} core hours for {_named(longer.arms)}."
+            f"{_rounded(longer.hours)} {_hours(row)} for {_named(longer.arms)}."
         )
     return f"{said}." if seeds else f"{said}, because no open check has an interval."
 
@@ -145,13 +146,17 @@ def about_added_seeds(row: Row) -> str:
         return ""
     seeds = planned_seeds(row, row.planned)
     return (
-        f"After the first seeds were seen, {_seeds_and_cost(seeds)} were planned, with a chance of "
+        f"After the first seeds were seen, {_seeds_and_cost(seeds, row)} were planned, with a chance of "
         f"{_percent(seeds.chance)} to decide it. They count only when all are finished."
     )
 
 
-def _seeds_and_cost(seeds: MoreSeeds) -> str:
-    return f"{seeds.seeds:,} seeds of {_named(seeds.arms)} ({_rounded(seeds.hours)} more core hours)"
+def _seeds_and_cost(seeds: MoreSeeds, row: Row) -> str:
+    return f"{seeds.seeds:,} seeds of {_named(seeds.arms)} ({_rounded(seeds.hours)} more {_hours(row)})"
+
+
+def _hours(row: Row) -> str:
+    return "hours with a GPU" if any(record.on_gpu for record in row.finished) else "core hours"
 
 
 def _named(arms: Sequence[str]) -> str:

@@ -49,6 +49,7 @@ COLLAPSE = Trained(
     arms=ARMS,
     arms_at={"photographs": (*LONG_ARMS, WITH_PREDICTOR)},
     seeds_at={"photographs": 8},
+    paper_data="CIFAR-10",
     paper_numbers={arm.name: TABLE1[arm.name] for arm in ARMS},
     picture=TABLE,
     rule=_claim(ARMS),

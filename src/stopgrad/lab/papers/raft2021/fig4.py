@@ -86,6 +86,7 @@ FIG4 = Trained(
         START,
         *(Arm(f"BYOL, {predictor}", settings("BYOL", predictor)) for predictor in PREDICTORS),
     ),
+    paper_data="CIFAR-10",
     paper_numbers={arm: TABLE1[arm] for arm in ("untrained", "BYOL, MLP", "BYOL, linear", "BYOL, none")},
     picture=draw,
     rule=_claim(),

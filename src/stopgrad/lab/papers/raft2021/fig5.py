@@ -101,6 +101,7 @@ FIG5 = Trained(
     "uniform.",
     base=ADAM,
     arms=(UNTRAINED, START, *SHOWN.values()),
+    paper_data="CIFAR-10",
     paper_numbers={
         "untrained": TABLE1["untrained"],
         **{arm.name: TABLE3[arm.name] for arm in SHOWN.values()},

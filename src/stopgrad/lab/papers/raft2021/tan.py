@@ -35,6 +35,7 @@ TAN = Trained(
             for method in METHODS
         ),
     ),
+    paper_data="CIFAR-10",
     paper_numbers={
         **{arm: TABLE1[arm] for arm in ("untrained", "BYOL, linear", "BYOL', linear", "RAFT, linear")},
         "BYOL, linear, tangential": paper_row(7.83e-4, -1.92, 67.63),

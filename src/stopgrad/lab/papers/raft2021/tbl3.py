@@ -62,6 +62,7 @@ TBL3 = Trained(
     "BYOL' at any beta.",
     base=ADAM,
     arms=tuple(WEIGHTED.values()),
+    paper_data="CIFAR-10",
     paper_numbers=TABLE3,
     picture=TABLE,
     corrected=NARROWED,

@@ -21,6 +21,7 @@ PARTITIONS = Trained(
         Arm("partitions, as in the text", _partitions("text")),
         TWO_LAYERS,
     ),
+    paper_data="STL-10",
     paper_numbers={
         "directpred": {PROBE: 0.7786},
         # the paper has one value and does not say for which of the two readings

@@ -18,6 +18,7 @@ SYMMETRIC = Trained(
     "chance, below 1 %.",
     arms=(),
     arms_at={"imagenet": ARMS},
+    paper_data="ImageNet",
     paper_numbers={"free": {PROBE: 0.681, TOP5: 0.882}, "symmetric": {PROBE: 0.001, TOP5: 0.005}},
     rule=Unreachable("it needs --scale imagenet; tian2021-tbl3 has these predictors on small images"),
     rule_at={

@@ -25,6 +25,7 @@ TBL1 = Trained(
         Arm("learned, no EMA", {"method": "byol-lp", **SAME}),
         *(_optimal(freq, ema) for ema in (True, False) for freq in FREQUENCIES),
     ),
+    paper_data="STL-10",
     paper_numbers={
         "learned": {PROBE: 0.7451},
         "learned, no EMA": {PROBE: 0.7285},

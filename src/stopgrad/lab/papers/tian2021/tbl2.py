@@ -27,6 +27,7 @@ TBL2 = Trained(
     claim="BYOL with a learned linear predictor is worse without weight decay than with it. This holds with "
     "and without bias, and with and without EMA.",
     arms=(*map(_without, FORMS), *(column_arm(column, symmetric=False) for column in FORMS)),
+    paper_data="STL-10",
     paper_numbers={
         "EMA, no bias, no decay": {PROBE: 0.7062},
         "EMA, bias, no decay": {PROBE: 0.7099},

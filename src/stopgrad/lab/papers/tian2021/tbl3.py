@@ -35,6 +35,7 @@ TBL3 = Trained(
     claim="Keeping the linear predictor symmetric helps a little with an EMA target, and makes training "
     "crash without one. This holds with and without bias.",
     arms=tuple(column_arm(column, symmetric) for column in FORMS for symmetric in (False, True)),
+    paper_data="STL-10",
     paper_numbers={
         "EMA, no bias": {PROBE: 0.7451},
         "EMA, no bias, symmetric": {PROBE: 0.7509},
@@ -67,6 +68,7 @@ TBL3_MLP = Trained(
     claim="Tying the two layers of a predictor with BN and ReLU (W_2 = W_1^T) makes training crash without "
     "an EMA target. With one, the table's numbers show no gain. This holds with and without bias.",
     arms=tuple(column_arm(column, symmetric, "byol") for column in FORMS for symmetric in (False, True)),
+    paper_data="STL-10",
     paper_numbers={
         "EMA, no bias": {PROBE: 0.7885},
         "EMA, no bias, symmetric": {PROBE: 0.7158},

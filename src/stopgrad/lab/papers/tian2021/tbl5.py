@@ -65,6 +65,7 @@ TBL5 = Trained(
     "works. Weight decay on the predictor only is enough to rescue it. This holds with and without bias.",
     arms=_arms(WITHOUT),
     arms_at=dict.fromkeys(FULL_SCALES, _arms(FOLLOWING)),
+    paper_data="STL-10",
     paper_numbers={
         "EMA, no bias, symmetric, decay none": {PROBE: 0.7176},
         "EMA, no bias, decay none": {PROBE: 0.7062},

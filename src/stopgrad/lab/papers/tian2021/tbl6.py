@@ -34,6 +34,7 @@ TBL6 = Trained(
         # at eps 0 the forms differ only by a factor, which the normalised loss ignores
         *(_spectral(eps, 0.3, "text") for eps in EPS[1:]),
     ),
+    paper_data="STL-10",
     paper_numbers={
         "learned": {PROBE: 0.7451},
         "eps 0, rho 0.3": {PROBE: 0.7677},

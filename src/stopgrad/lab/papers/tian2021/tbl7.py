@@ -25,6 +25,7 @@ TBL7 = Trained(
     claim="In p = sqrt(max(s - c, 0)), a positive c hurts, because small modes then collapse. A small "
     "negative c does not hurt.",
     arms=tuple(_offset(c, freq) for freq in (1, 2) for c in OFFSETS),
+    paper_data="STL-10",
     paper_numbers={
         "c 0.1, freq 1": {PROBE: 0.4657},
         "c 0.05, freq 1": {PROBE: 0.6531},

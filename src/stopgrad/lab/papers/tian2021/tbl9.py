@@ -57,6 +57,7 @@ TBL9 = Trained(
     "clearly beats a learned linear one.",
     arms=(TWO_LAYERS, LEARNED, DIRECTPRED),
     # after 300 epochs
+    paper_data="ImageNet",
     paper_numbers={
         "two layers": {PROBE: 0.725, TOP5: 0.908},
         "learned": {PROBE: 0.699, TOP5: 0.896},

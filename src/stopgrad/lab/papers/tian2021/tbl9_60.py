@@ -13,6 +13,7 @@ TBL9_60 = Trained(
     "point of a learned two-layer predictor, and both beat a learned linear one.",
     arms=(),
     arms_at={"imagenet": TBL9.arms},
+    paper_data="ImageNet",
     paper_numbers={
         "two layers": {PROBE: 0.647, TOP5: 0.858},
         "learned": {PROBE: 0.594, TOP5: 0.823},

@@ -62,6 +62,7 @@ TBL5 = Trained(
         Arm("bias", {"method": "simsiam-bias"}),
         Arm("bias, no final BN", {"method": "simsiam-bias", **NO_BN}),
     ),
+    paper_data="CIFAR-100",
     paper_numbers={
         "MLP": reported(0.669, False),
         "two FC": reported(0.667, False),
