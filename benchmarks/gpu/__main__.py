@@ -1,0 +1,143 @@
+"""Measure everything on one GPU, stage by stage, and end in time.
+
+    python -m benchmarks.gpu CIFAR --minutes 9
+    python -m benchmarks.gpu --rehearse
+
+CIFAR is a folder of CIFAR-10 with the subfolders train and test, and one for each class in these. Each result
+is stored at once, in a file that names the hardware. Stored results are skipped, so the same command goes on
+where it ended. A measurement that fails, or does not fit into the time left, does not stop the others.
+
+A rehearsal runs every stage on the CPU, with small networks and a few drawn images. It stores nothing.
+"""
+
+import argparse
+import json
+import re
+import subprocess
+import sys
+import tempfile
+import time
+import traceback
+from contextlib import suppress
+from datetime import UTC, datetime
+from fnmatch import fnmatch
+from pathlib import Path
+
+import psutil
+
+from benchmarks import harness
+from stopgrad._utils.files import write_text
+
+STAGES = range(1, 7)
+
+
+def main() -> None:
+    began = time.time()
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("images", nargs="?", type=Path, help="the folder of CIFAR-10")
+    parser.add_argument("--minutes", type=float, default=9, help="time of the whole command")
+    parser.add_argument("--rehearse", action="store_true", help="run every stage briefly on the CPU")
+    parser.add_argument(
+        "--out", type=Path, help="folder of the results, by default in benchmarks/results/gpu"
+    )
+    parser.add_argument("--only", nargs="+", default=["*"], help="names of results, or patterns: 'speed-*'")
+    parser.add_argument("--job", help=argparse.SUPPRESS)
+    given = parser.parse_args()
+    if given.job:
+        return work_on(**json.loads(given.job))
+    if not given.rehearse and not (given.images and (given.images / "train").is_dir()):
+        parser.error("name a folder of CIFAR-10 with the subfolders train and test, or add --rehearse")
+    import torch
+
+    from benchmarks.gpu import stages
+
+    if not given.rehearse and not torch.cuda.is_available():
+        parser.error("PyTorch finds no NVIDIA GPU; --rehearse runs on the CPU")
+
+    with tempfile.TemporaryDirectory(prefix="stopgrad-gpu-") as place:
+        work = Path(place)
+        images = stages.drawn(work / "images") if given.rehearse else given.images.resolve()
+        out = given.out or (work / "results" if given.rehearse else harness.RESULTS / "gpu" / card())
+        job = {"images": str(images), "work": place, "out": str(out), "rehearse": given.rehearse}
+        end, asked = began + 60 * given.minutes, []
+        for stage in STAGES:
+            groups = [
+                [one.name for one in group if any(fnmatch(one.name, pattern) for pattern in given.only)]
+                for group in stages.groups(stage, given.rehearse)
+            ]
+            asked += [name for group in groups for name in group]
+            open_groups = [[name for name in group if not stored(out, name).exists()] for group in groups]
+            jobs = [{**job, "stage": stage, "names": names, "end": end} for names in open_groups if names]
+            run_together(jobs, end)
+        sys.exit(summarise(out, asked, given.rehearse))
+
+
+def card() -> str:
+    """Return the GPU's name as that of a folder."""
+    import torch
+
+    return re.sub(r"\W+", "-", torch.cuda.get_device_name()).strip("-").lower()
+
+
+def stored(out: Path, name: str) -> Path:
+    return out / f"{name}.json"
+
+
+def run_together(jobs: list[dict[str, object]], end: float) -> None:
+    """Run each job in a process of its own, so that a crash ends no other. Kill them at the ``end``."""
+    if time.time() >= end:
+        return
+    command = [sys.executable, "-m", "benchmarks.gpu", "--job"]
+    for process in [subprocess.Popen([*command, json.dumps(job)]) for job in jobs]:
+        try:
+            process.wait(max(0.0, end - time.time()))
+        except subprocess.TimeoutExpired:
+            parent = psutil.Process(process.pid)
+            for one in (*parent.children(recursive=True), parent):
+                with suppress(psutil.NoSuchProcess):
+                    one.kill()
+            process.wait()
+
+
+def work_on(
+    images: str, work: str, out: str, rehearse: bool, stage: int, names: list[str], end: float
+) -> None:
+    """Take some measurements of a stage, one after the other."""
+    from benchmarks.gpu import stages
+    from benchmarks.gpu.bench import Bench
+
+    bench = Bench(Path(images), Path(work), Path(out), rehearse)
+    bench.out.mkdir(parents=True, exist_ok=True)
+    for one in (one for group in stages.groups(stage, rehearse) for one in group if one.name in names):
+        if not rehearse and time.time() + one.seconds > end:
+            continue
+        began, failure = time.perf_counter(), bench.out / f"{one.name}.failed"
+        try:
+            result = one.measure(bench)
+        except Exception:  # any failure belongs in the results
+            write_text(failure, traceback.format_exc())
+            print(f"{one.name} failed:\n{traceback.format_exc()}", flush=True)
+            continue
+        about = {"stage": stage, "machine": harness.machine(), "date": datetime.now(UTC).date().isoformat()}
+        content = json.dumps({**about, "took": round(time.perf_counter() - began, 1), **result}, indent=1)
+        failure.unlink(missing_ok=True)
+        write_text(stored(bench.out, one.name) if result.get("passed", True) else failure, content + "\n")
+        print(f"{one.name} ({time.perf_counter() - began:.0f} s): {json.dumps(result)[:200]}", flush=True)
+
+
+def summarise(out: Path, names: list[str], rehearse: bool) -> int:
+    """Say what is stored, has failed and is left. Return the exit status."""
+    missing = [name for name in names if not stored(out, name).exists()]
+    failed = [name for name in missing if rehearse or (out / f"{name}.failed").exists()]
+    left = [name for name in missing if name not in failed]
+    print(f"{len(names) - len(missing)} of {len(names)} results" + ("" if rehearse else f" are in {out}"))
+    for title, own in (("failed", failed), ("left for another time", left)):
+        if own:
+            print(f"{title}: {', '.join(own)}")
+    return int(bool(failed))
+
+
+if __name__ == "__main__":
+    main()
