@@ -76,7 +76,7 @@ def check(images: Path, work: Path, device: str, rehearse: bool) -> dict[str, An
     """
     networks, size = (("test_vit",), 32) if rehearse else (("vit_tiny_patch16_224", "resnet18"), 96)
     with _scratch(work, rehearse) as place:
-        few = _few(images / "train", place / "few", 6 if rehearse else 30)
+        few = _few(images / "train", place / "few", 4 if rehearse else 30)
         sources = [_source(network, size, place) for network in networks]
         same: dict[str, Any] = {
             "sources": sources if rehearse else [*sources, {"weights": "patches", "size": 32}],
