@@ -1,9 +1,12 @@
 """The scripts of benchmarks and findings start, and the pages name only what exists. Nothing is measured."""
 
 import argparse
+import json
 import re
 import shlex
+import subprocess
 import sys
+import time
 from importlib import import_module
 from pathlib import Path
 
@@ -88,6 +91,35 @@ def test_sides_take_turns_in_both_orders():
     sides = {"a": lambda: spent.append(1), "b": lambda: spent.append(3)}
     assert in_turns(sides, 2, clock=lambda: sum(spent)) == {"a": [1, 1], "b": [3, 3]}
     assert spent == [1, 3, 3, 1]
+
+
+@pytest.mark.ci
+def test_every_stage_for_a_gpu_is_rehearsed(tmp_path):
+    command = [sys.executable, "-m", "benchmarks.gpu", "--rehearse", "--minutes", "15", "--out", tmp_path]
+    subprocess.run(command, cwd=ROOT, check=True)
+    results = {path.name: json.loads(path.read_bytes()) for path in tmp_path.iterdir()}
+    assert {result["stage"] for result in results.values()} == {1, 2, 3, 4, 5, 6}
+    assert all("processors" in result["machine"] for result in results.values())
+    again = subprocess.run(command, cwd=ROOT, check=True, capture_output=True, text=True)
+    assert again.stdout.splitlines() == [f"{len(results)} of {len(results)} results"]
+
+
+def test_a_failure_on_a_gpu_is_kept_and_stops_nothing(tmp_path, monkeypatch, capsys):
+    from benchmarks.gpu import __main__ as command
+    from benchmarks.gpu import bench, stages
+
+    own = {
+        "raises": (1, lambda _: 1 / 0),
+        "wrong": (1, lambda _: {"passed": False}),
+        "long": (1000, lambda _: {}),
+        "right": (1, lambda _: {"figure": 7}),
+    }
+    table = {name: (1, bench.Measurement(name, *one)) for name, one in own.items()}
+    monkeypatch.setattr(stages, "MEASUREMENTS", table)
+    command.work_on("", "", str(tmp_path), False, list(own), end=time.time() + 100)
+    assert {path.name for path in tmp_path.iterdir()} == {"raises.failed", "wrong.failed", "right.json"}
+    assert command.summarise(tmp_path, list(own), rehearse=False) == 1
+    assert capsys.readouterr().out.endswith("failed: raises, wrong\nleft for another time: long\n")
 
 
 @pytest.mark.slow

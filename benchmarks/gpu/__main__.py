@@ -28,8 +28,6 @@ import psutil
 from benchmarks import harness
 from stopgrad._utils.files import write_text
 
-STAGES = range(1, 7)
-
 
 def main() -> None:
     began = time.time()
@@ -62,14 +60,13 @@ def main() -> None:
         out = given.out or (work / "results" if given.rehearse else harness.RESULTS / "gpu" / card())
         job = {"images": str(images), "work": place, "out": str(out), "rehearse": given.rehearse}
         end, asked = began + 60 * given.minutes, []
-        for stage in STAGES:
+        for own in stages.rounds(given.rehearse):
             groups = [
-                [one.name for one in group if any(fnmatch(one.name, pattern) for pattern in given.only)]
-                for group in stages.groups(stage, given.rehearse)
+                [name for name in group if any(fnmatch(name, one) for one in given.only)] for group in own
             ]
             asked += [name for group in groups for name in group]
             open_groups = [[name for name in group if not stored(out, name).exists()] for group in groups]
-            jobs = [{**job, "stage": stage, "names": names, "end": end} for names in open_groups if names]
+            jobs = [{**job, "names": names, "end": end} for names in open_groups if names]
             run_together(jobs, end)
         sys.exit(summarise(out, asked, given.rehearse))
 
@@ -101,16 +98,14 @@ def run_together(jobs: list[dict[str, object]], end: float) -> None:
             process.wait()
 
 
-def work_on(
-    images: str, work: str, out: str, rehearse: bool, stage: int, names: list[str], end: float
-) -> None:
-    """Take some measurements of a stage, one after the other."""
+def work_on(images: str, work: str, out: str, rehearse: bool, names: list[str], end: float) -> None:
+    """Take some measurements, one after the other."""
     from benchmarks.gpu import stages
     from benchmarks.gpu.bench import Bench
 
     bench = Bench(Path(images), Path(work), Path(out), rehearse)
     bench.out.mkdir(parents=True, exist_ok=True)
-    for one in (one for group in stages.groups(stage, rehearse) for one in group if one.name in names):
+    for stage, one in map(stages.MEASUREMENTS.__getitem__, names):
         if not rehearse and time.time() + one.seconds > end:
             continue
         began, failure = time.perf_counter(), bench.out / f"{one.name}.failed"

@@ -111,5 +111,8 @@ GROUPS = [
     [Measurement("every-method", 60, every_method)],
     [Measurement("killed-run", 60, killed_run)],
     [Measurement("frozen-networks", 40, lambda b: embed.check(b.images, b.work, b.device, b.rehearse))],
-    *([Measurement(f"compiled-{name}", 90, partial(compiled_step, name))] for name in METHODS),
+    *(
+        [Measurement(f"compiled-{name}", 90, partial(compiled_step, name), name == "byol")]
+        for name in METHODS
+    ),
 ]

@@ -20,7 +20,7 @@ ON_PHOTOGRAPHS = (
 UNDECIDED = {"raft2021-lpi": 117, "tian2021-partitions": 156, "tian2021-fig6": 312, "tian2021-tbl3": 312}
 """Claims that photographs leave undecided, with the thousands of steps of one seed at the paper's scale."""
 BRIEF = {
-    "encoder": {"name": "convnet-s"}, "batch_size": 8, "precision": "fp32", "data": {"limit": 8},
+    "encoder": {"name": "convnet-s"}, "batch_size": 40, "precision": "fp32", "data": {"limit": 40},
     "evaluation": {"raw": False, "every": 100, "images": 8, "scored": 8},
 }  # fmt: skip
 
@@ -47,7 +47,10 @@ def trials(claim: str, scale_name: str, arm: str, seed: int | None, bench: Bench
 def table_8(seed: int) -> list[Measurement]:
     return [
         Measurement(
-            f"table8-{name}-{seed}", 330, partial(trials, "tian2021-tbl8", "cifar10", arm, seed), seed == 1
+            f"table8-{name}-{seed}",
+            330,
+            partial(trials, "tian2021-tbl8", "cifar10", arm, seed),
+            rehearsed=(name, seed) == ("directpred", 1),
         )
         for name, arm in TABLE_8.items()
     ]

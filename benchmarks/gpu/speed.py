@@ -122,7 +122,7 @@ GROUPS = [
     [
         Measurement("speed-byol-none", 15, partial(ours, "byol", "none")),
         *(
-            Measurement(f"speed-{method}-{mode}", 20, partial(ours, method, mode))
+            Measurement(f"speed-{method}-{mode}", 20, partial(ours, method, mode), method == "byol")
             for mode in ("cuda-graphs", "reduce-overhead")
             for method in METHODS
         ),

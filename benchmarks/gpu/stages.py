@@ -6,7 +6,6 @@ import numpy as np
 from PIL import Image
 
 from benchmarks.gpu import checks, papers, speed, speedrun
-from benchmarks.gpu.bench import Measurement
 
 STAGES = {
     1: checks.GROUPS,
@@ -19,12 +18,15 @@ STAGES = {
 CLASSES = ("airplane", "automobile", "bird", "cat", "deer", "dog", "frog", "horse", "ship", "truck")
 
 
-def groups(stage: int, rehearse: bool) -> list[list[Measurement]]:
-    """Return the groups of a stage. A rehearsal joins them to two, because each starts a process."""
-    own = STAGES[stage]
+MEASUREMENTS = {one.name: (stage, one) for stage, own in STAGES.items() for group in own for one in group}
+
+
+def rounds(rehearse: bool) -> list[list[list[str]]]:
+    """Return the names in each group of each stage. A rehearsal saves the starts of most processes."""
     if not rehearse:
-        return own
-    return [[one for group in own for one in group if one.rehearsed][half::2] for half in (0, 1)]
+        return [[[one.name for one in group] for group in own] for own in STAGES.values()]
+    names = [name for name, (_, one) in MEASUREMENTS.items() if one.rehearsed]
+    return [[names[::2], names[1::2]]]
 
 
 def drawn(folder: Path) -> Path:

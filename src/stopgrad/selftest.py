@@ -205,9 +205,9 @@ class _Trial:
         return folder
 
     def _embedded(self, folder: RunFolder) -> torch.Tensor:
-        """Return the vectors that `embed` computes on the device."""
+        """Return the vectors that `embed` computes on the device, in float32 like the export."""
         out = folder.path / "vectors.npz"
-        jobs.embed(folder.path, out, self.place / "images", device=self.device, quiet=True)
+        jobs.embed(folder.path, out, self.place / "images", device=self.device, precision="fp32", quiet=True)
         with np.load(out) as found:
             return torch.from_numpy(found["vectors"])
 

@@ -21,7 +21,9 @@ BLACK, WITHIN = 2, 0.7
 """Grey level below which a pixel may be a border, and the correlation that the edges away from it need."""
 FLAT = 2e-4
 """Difference of neighbouring pixels, in standard deviations of their image, below which there is no edge."""
-_PAIRS, _AT_ONCE, _STEPS = 32, 4096, 4
+_PAIRS, _PAIRS_ON_GPU, _AT_ONCE, _STEPS = 32, 512, 4096, 4
+Images = list[Tensor] | Tensor
+"""Images (C, H, W) of any sizes, or (N, C, H, W)."""
 
 
 class Copies(NamedTuple):
@@ -31,37 +33,46 @@ class Copies(NamedTuple):
     near: int
 
 
-def count_copies(test: Part, train: Part, queries: Tensor, bank: Tensor) -> Copies:
+def count_copies(
+    test: Part, train: Part, queries: Tensor, bank: Tensor, device: torch.device | str = "cpu"
+) -> Copies:
     """Compare each test image with its nearest training image, by their vectors (M, D) and (N, D).
 
     The closest pairs come first. If files have to be decoded, the search ends at a batch without a copy.
+    An NVIDIA GPU as ``device`` compares images in memory.
     """
-    closeness, nearest = _nearest(queries, bank)
+    device = device if torch.device(device).type == "cuda" else "cpu"
+    closeness, nearest = _nearest(queries, bank, device)
     exact = near = 0
-    for rows in closeness.argsort(descending=True, stable=True).split(_PAIRS):
-        first, second = read(test, rows, 2 * SIDE), read(train, nearest[rows], 2 * SIDE)
+    pairs = _PAIRS if device == "cpu" or test.images is None else _PAIRS_ON_GPU
+    for rows in closeness.argsort(descending=True, stable=True).split(pairs):
+        first, second = (
+            read(part, own, 2 * SIDE) if part.images is None else part.images[own]
+            for part, own in ((test, rows), (train, nearest[rows]))
+        )
         same = torch.tensor([torch.equal(*pair) for pair in zip(first, second, strict=True)])
-        alike = ~same & (likeness(first, second) > NEAR)
+        alike = ~same & (likeness(first, second, device).cpu() > NEAR)
         exact, near = exact + int(same.sum()), near + int(alike.sum())
         if test.images is None and not (same | alike).any():
             break
     return Copies(exact, near)
 
 
-def likeness(first: list[Tensor], second: list[Tensor]) -> Tensor:
+def likeness(first: Images, second: Images, device: torch.device | str = "cpu") -> Tensor:
     """Return the correlation (N,) of the edges of N pairs of images (C, H, W), after aligning each pair.
 
     Brightness would not do: it is alike in all cells, faces or X-rays. Shift and zoom are found by
     Gauss-Newton steps, as by Lucas and Kanade (1981). Pairs that share only a black border, as tiles with
     no-data do, get 0.
     """
-    grey, moving, motion = small_greys(first), small_greys(second), torch.zeros(len(first), 3)
+    grey, moving = small_greys(first, device), small_greys(second, device)
+    motion = grey.new_zeros(len(first), 3)
     fixed, black = _inner(grey), (grey.minimum(moving) < BLACK).float()
     away = max_pool2d(black, 10, 2, 4)[:, 0, MARGIN:-MARGIN, MARGIN:-MARGIN] == 0
-    place = (torch.arange(MARGIN, SIDE - MARGIN) + 0.5) * 2 / SIDE - 1
+    place = (torch.arange(MARGIN, SIDE - MARGIN, device=device) + 0.5) * 2 / SIDE - 1
     down, right = torch.gradient(fixed, spacing=2 / SIDE, dim=(1, 2))
     slopes = torch.stack([right, down, right * place + down * place[:, None]], dim=1).flatten(2)
-    solve = torch.linalg.solve(slopes @ slopes.mT + 1e-3 * torch.eye(3), slopes)
+    solve = torch.linalg.solve(slopes @ slopes.mT + 1e-3 * torch.eye(3, device=device), slopes)
     moved, edges, most = _inner(moving), _edges(fixed), 2 * MARGIN / SIDE
     within = _edges(fixed.where(away, torch.nan))
     # Drawings have hardly any edges away from their black lines.
@@ -127,7 +138,7 @@ def _interpolation(motion: Tensor, side: int, margin: int = 0, padding: str = "b
 
     A motion has no rotation, so two products with them do what `grid_sample` does, several times as fast.
     """
-    pixels, centre = torch.arange(float(side)), (side - 1) / 2
+    pixels, centre = torch.arange(float(side), device=motion.device), (side - 1) / 2
     shift, stretch = motion.T[:2, :, None], motion.T[2:, :, None]
     places = (pixels[margin : side - margin] - centre) * (1 + stretch) + shift * side / 2 + centre
     if padding == "border":
@@ -145,9 +156,10 @@ def detail(greys: Tensor) -> Tensor:
     return _edges(_inner(greys)).pow(4).sum(1).reciprocal().nan_to_num(posinf=0)
 
 
-def small_greys(images: list[Tensor]) -> Tensor:
+def small_greys(images: Images, device: torch.device | str = "cpu") -> Tensor:
     """Return images (C, H, W) as they are compared: float (N, 1, 2 SIDE, 2 SIDE)."""
-    greys = (image.float().mean(0)[None, None] for image in images)
+    batches = [images] if isinstance(images, Tensor) else (image[None] for image in images)
+    greys = (batch.to(device).float().mean(1, keepdim=True) for batch in batches)
     return torch.cat([interpolate(x, 2 * SIDE, mode="bilinear", antialias=True) for x in greys])
 
 
@@ -184,12 +196,12 @@ def _standard(vectors: Tensor) -> Tensor:
     return normalize((vectors - vectors.mean(1, keepdim=True)).float())
 
 
-def _nearest(queries: Tensor, bank: Tensor) -> tuple[Tensor, Tensor]:
+def _nearest(queries: Tensor, bank: Tensor, device: torch.device | str = "cpu") -> tuple[Tensor, Tensor]:
     """Return the correlation (M,) of each query with its nearest row of the bank, and that row."""
     cosines, rows = [], []
     for some in queries.split(_AT_ONCE):
-        asked = _standard(some)
-        found = [(asked @ _standard(part).T).max(1) for part in bank.split(_AT_ONCE)]
+        asked = _standard(some.to(device))
+        found = [(asked @ _standard(part.to(device)).T).max(1) for part in bank.split(_AT_ONCE)]
         values, places = (torch.stack(column) for column in zip(*found, strict=True))
         best, part = values.max(0)
         cosines.append(best)

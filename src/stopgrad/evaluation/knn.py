@@ -10,6 +10,7 @@ Shapes: Q queries, N images of the bank, D features, K classes, k neighbours.
 import torch
 from torch import Tensor
 
+from stopgrad._utils.devices import usable_memory
 from stopgrad.errors import UsageError
 from stopgrad.evaluation._nearest import QUERIES_AT_ONCE, nearest
 from stopgrad.evaluation.shares import ALONE, Shares
@@ -57,6 +58,8 @@ def knn_predict(
     if not temperature > 0:
         raise UsageError(f"kNN: temperature {temperature} is not above 0")
     target = device or queries.device
+    if torch.device(target).type == "cuda" and bank.nbytes < usable_memory(torch.device(target)) / 4:
+        bank = bank.to(target)  # once, instead of once for each part of the queries
     predicted = [
         _vote(part.to(target), bank, labels, classes, k, temperature)
         for part in queries.split(QUERIES_AT_ONCE)

@@ -95,12 +95,12 @@ class Probed:
             settings.knn_temperature, device,
         )  # fmt: skip
 
-    def copies(self, dataset: Dataset) -> dict[str, int] | None:
+    def copies(self, dataset: Dataset, device: torch.device | str = "cpu") -> dict[str, int] | None:
         """Count the copies of labelled training images in the test part; None for sets with fixed parts."""
         if dataset.partition is None:
             return None
         with phase("Looking for copies", kept=False):
-            found = count_copies(dataset.test, dataset.probe, self.test, self.fit)
+            found = count_copies(dataset.test, dataset.probe, self.test, self.fit, device)
         return {**found._asdict(), "of": len(dataset.test)}
 
     def fit_probe(
@@ -196,7 +196,7 @@ def probe_with_copies(
     found, pixels = probe_encoders([encoder], embedder, dataset, settings)
     found = found and replace(found, label_matrix=label_matrix)
     figures = figures_of([found], dataset, settings, embedder.device)[0]
-    return {**figures, "copies": pixels and pixels.copies(dataset)}
+    return {**figures, "copies": pixels and pixels.copies(dataset, embedder.device)}
 
 
 def figures_of(

@@ -13,7 +13,7 @@ from stopgrad.config.machine import speed
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.loaders import workers_for
 from stopgrad.data.sources import Part, load_dataset, to_decode
-from stopgrad.data.workers.parallel import SHORT, processors
+from stopgrad.data.workers.parallel import SHORT, forked_seconds, processors
 from stopgrad.evaluation.measures import materialise, same_in_both_modes
 from stopgrad.evaluation.passes import drawn
 from stopgrad.runs.fabric import Fabric
@@ -50,7 +50,7 @@ def measure_pace(
     session = Session.of(settings, fabric, few, module=module)
     pace = _of_networks(session)
     if once:
-        pace = replace(pace, load=_seconds_to_read(once, once.read) * len(once) / images)
+        pace = replace(pace, load=_seconds_to_read(once, once.read, at_once=True) * len(once) / images)
     if always:
         pace = _with_files(pace, always, session)
     return fabric.broadcast(pace), sum(w.numel() for w in session.learner.encoder.parameters())
@@ -88,8 +88,8 @@ def _with_files(pace: Pace, files: Part, session: Session) -> Pace:
     return replace(pace, step=max(pace.step, batch) if beside else pace.step + batch, read=whole)
 
 
-def _seconds_to_read(files: Part, read: Callable[[int], Tensor]) -> float:
-    """Return the seconds for each file when all workers read. Small files gain nothing from workers."""
+def _seconds_to_read(files: Part, read: Callable[[int], Tensor], at_once: bool = False) -> float:
+    """Return the seconds for each file when all workers read. Small ones gain only if read ``at_once``."""
     began, count = time.perf_counter(), 0
     with files.read_ahead(rows := drawn(files, TRIED).tolist()):
         for row in rows:
@@ -98,8 +98,10 @@ def _seconds_to_read(files: Part, read: Callable[[int], Tensor]) -> float:
             if count >= 4 and time.perf_counter() - began > READ_SECONDS:
                 break
     each = (time.perf_counter() - began) / count
-    shared = each >= SHORT and not files.is_stream
-    return each / max(1, min(workers_for(files), processors())) if shared else each
+    workers = 1 if files.is_stream else max(1, min(workers_for(files), processors()))
+    if each >= SHORT:
+        return each / workers
+    return forked_seconds(each * len(files), workers) / len(files) if at_once else each
 
 
 def _in_memory(part: Part, settings: RunSettings) -> Part:

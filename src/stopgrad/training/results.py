@@ -141,7 +141,7 @@ def evaluate_run(
         compiled=compiled,
         images_per_second=throughput_of(run),
         loss=loss,
-        copies=None if pixels is None else pixels.copies(dataset),
+        copies=None if pixels is None else pixels.copies(dataset, device),
         learned=_learned(
             probed[exported], probed.get(bare), qualities[exported], qualities.get(bare), minutes, groups
         ),

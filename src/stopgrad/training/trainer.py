@@ -284,7 +284,7 @@ class Trainer:
 
     def _is_read(self) -> bool:
         """Whether the monitor reads the step just done. An evaluation adds its figures to that reading."""
-        if self._is_evaluated():
+        if self._is_evaluated() or (self.epoch_ended and not self.monitor.readings):
             return True
         return (self.epoch_ended or self.state.step % LOG_EVERY == 0) and self._is_due(self.reading)
 

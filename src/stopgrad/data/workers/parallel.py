@@ -81,8 +81,7 @@ def _shared_out(
         pool = ThreadPoolExecutor(workers)
     elif workers > 1 and each * len(items) > _WORTH_FORKING and _may_fork():
         at_once, task = _AT_ONCE_FORKED, _do_inherited
-        # n processes start one after the other, and then take 1 / n of the time: this n has the least sum
-        workers = min(workers, max(2, round(math.sqrt(each * len(items) / _FORKING))))
+        workers = _forks(each * len(items), workers)
         # a forked process inherits ``do``, which cannot be pickled
         context = processes.context(fork=True)
         pool = ProcessPoolExecutor(workers, context, initializer=_begin, initargs=(do,))
@@ -94,6 +93,18 @@ def _shared_out(
         yield from pool.map(task, starts)
     finally:
         pool.shutdown(cancel_futures=True)  # Ctrl-C does not wait for the rest
+
+
+def forked_seconds(seconds: float, workers: int) -> float:
+    """Return how long `in_parallel` takes for short items that take one processor ``seconds`` in all."""
+    if workers <= 1 or seconds <= _WORTH_FORKING or not _may_fork():
+        return seconds
+    return seconds / (count := _forks(seconds, workers)) + count * _FORKING
+
+
+def _forks(seconds: float, workers: int) -> int:
+    # n processes start one after the other, and then take 1 / n of the time: this n has the least sum
+    return min(workers, max(2, round(math.sqrt(seconds / _FORKING))))
 
 
 def _may_fork() -> bool:
