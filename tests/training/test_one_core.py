@@ -186,7 +186,7 @@ def test_the_default_has_no_teacher_if_there_is_time(changes):
         {"seen": Arrangement(handed=True)},
         {"side": 16},
         {"view_size": 16},
-        {"device": "cuda"},
+        {"device": "mps"},
         {"data": {"channels": 13}},
         {"encoder": {"name": "resnet-p"}},
         {"teacher": {"centre": 0}},

@@ -1,11 +1,7 @@
-"""Replayed steps are the plain ones. The CPU stands in for a CUDA graph, by repeating recorded operations."""
-
-from collections import Counter
+"""Replayed steps are the plain ones."""
 
 import pytest
 import torch
-from torch.utils._python_dispatch import TorchDispatchMode
-from torch.utils._pytree import tree_leaves, tree_map_only
 
 from stopgrad.methods.catalog import CATALOG
 from stopgrad.runs.processes import launch
@@ -14,56 +10,20 @@ from stopgrad.training.pretrain import complete
 from stopgrad.training.session import Session
 from stopgrad.training.setup import build_trainer
 
-WAITING = ("_local_scalar_dense", "nonzero", "_linalg_eigh", "_linalg_check_errors", "equal")
+from .replay import tape_for_graph
+
 MAIN = ["byol", "simsiam", "directpred", "isoloss", "raft", "sigreg", "simsiam-moving-average"]
 BEFORE_VIEW = {"timing": "before-view", "eps": 0.0, "floor": 1e-3, "solver": "products", "noise": 0.1}
 
 
-class Tape(TorchDispatchMode):
-    """Notes each operation with its tensors, and with the numbers that Python gave it."""
-
-    def __init__(self):
-        super().__init__()
-        self.operations, self.calls = [], Counter()
-
-    def __torch_dispatch__(self, func, types, args=(), kwargs=None):
-        self.calls[func.overloadpacket.__name__] += 1
-        given = tree_map_only(torch.Tensor, torch.Tensor.detach, (args, kwargs or {}))
-        out = func(*args, **(kwargs or {}))
-        if not func.is_view and torch.Tag.inplace_view not in func.tags:
-            self.operations.append((func, *given, tree_map_only(torch.Tensor, torch.Tensor.detach, out)))
-        return out
-
-    @torch.no_grad()
-    def replay(self):
-        for func, args, kwargs, out in self.operations:
-            for old, new in zip(tree_leaves(out), tree_leaves(func(*args, **kwargs)), strict=True):
-                if isinstance(old, torch.Tensor) and old.data_ptr() != new.data_ptr():
-                    old.copy_(new)
-
-
-def record(function):
-    with Tape() as tape:
-        outputs = function()
-    replays = iter([lambda: None])  # unlike CUDA, recording has done the work of the first replay
-    return lambda: next(replays, tape.replay)(), outputs
-
-
-def watched(function):
-    with Tape() as tape:
-        return function(), any(tape.calls[name] for name in WAITING)
-
-
 @pytest.fixture(autouse=True)
-def _tape_for_graph(monkeypatch):
-    monkeypatch.setattr(recorded, "record", record)
-    monkeypatch.setattr(recorded, "watched", watched)
-    monkeypatch.setattr(recorded, "across_streams", lambda function, items: [*map(function, items)])
+def _tape(monkeypatch):
+    tape_for_graph(monkeypatch)
 
 
 @pytest.fixture
 def trained(brief, in_one_thread):
-    """Takes six steps. Returns the trainer, whether they were replayed, and the state after them."""
+    """Takes six steps. Returns whether they were replayed, and the state after them."""
 
     def train(records, **changes):
         settings = complete(brief(**changes))

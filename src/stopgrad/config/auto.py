@@ -68,6 +68,11 @@ WIDER = {
     "convnet-256": Effort(0.3, 400_000),
 }
 """The networks of `ONE_CORE`, and the run from which each is used. One core has a work of 0.003 a minute."""
+DEEPER = {"convnet-128x3": Effort(0.0, 0), "convnet-256x3": Effort(8.0, 4_000_000)}
+"""The same for `ONE_GPU`."""
+NETWORKS = {ONE_CORE: WIDER, ONE_GPU: DEEPER}
+MADE_FOR = {name: recipe for recipe, own in NETWORKS.items() for name in own}
+"""Network -> its recipe."""
 HARDER, ENLARGED = "simclr-32", 40
 """The views of small photographs for all but the first of these. Their crops are smaller and so show things
 larger, which whole images match at this size in pixels."""
@@ -75,8 +80,8 @@ LEARN_ALONE = ("byol", "simsiam", "directpred", "isoloss", "raft", "sigreg")
 """Methods for which `ONE_CORE` can be the default."""
 ALONE = Effort(0.01, 30_000)
 """The run from which `ONE_CORE` is the default."""
-SHOWN = 300_000
-"""Number of images that `ONE_CORE` sees without a time limit; an image counts once per epoch."""
+SHOWN = {ONE_CORE: 300_000, ONE_GPU: 4_000_000}
+"""Number of images that each recipe sees without a time limit; an image counts once per epoch."""
 USUAL_SECONDS = 900.0
 """The time that is assumed without a limit."""
 
@@ -320,16 +325,20 @@ def speed_run(
     choices, if any. See `first_stages` for the other arguments.
     """
     shown = epochs * found.images if epochs and found else math.inf
-    fitting = [name for name, least in WIDER.items() if work >= least.work and shown >= least.images]
-    name = network if network in WIDER else fitting[-1] if recipe == ONE_CORE else "convnet-256"
+    fitting = [
+        name for name, least in NETWORKS[recipe].items() if work >= least.work and shown >= least.images
+    ]
+    name = network if network in MADE_FOR else fitting[-1]
+    least = NETWORKS[MADE_FOR[name]][name]
     own: dict[str, Any] = {"encoder": {"name": name}}
     if found is not None:
         seen = arrangement or Arrangement()
         views = views_for(seen, ignores, upright="moderate")
         is_small = _side(found) < 48
-        is_harder = is_small and views == "moderate" and WIDER[name].work > 0 and own_views in (None, HARDER)
+        is_long = recipe == ONE_GPU or least.work > 0
+        is_harder = is_small and views == "moderate" and is_long and own_views in (None, HARDER)
         size = view_size or (ENLARGED if is_harder else 32 if is_small else 48)
-        epochs = epochs or round(min(200, max(1, max(SHOWN, WIDER[name].images) / found.images)))
+        epochs = epochs or round(min(200, max(1, max(SHOWN[recipe], least.images) / found.images)))
         own |= {
             "data": {"image_size": min(_side(found), size * 3 // 2)},
             "views": HARDER if is_harder else views,
@@ -348,12 +357,12 @@ def speed_run(
 
 
 def narrower(network: str, suited: str) -> str | None:
-    """Return the next narrower one of `WIDER`, if ``network`` is wider than the one ``suited`` to its epochs.
+    """Return the next narrower network, if ``network`` is wider than the one ``suited`` to its epochs.
 
     The work tells only roughly how many images a network sees: their size and bfloat16 matter too.
     """
-    names = list(WIDER)
-    if network not in WIDER or suited not in names[: names.index(network)]:
+    names = [name for name, recipe in MADE_FOR.items() if recipe == MADE_FOR.get(network)]
+    if network not in names or suited not in names[: names.index(network)]:
         return None
     return names[names.index(network) - 1]
 

@@ -79,7 +79,8 @@ class Request:
             recipe = AS_PUBLISHED.get(recipe, recipe)
         request = cls(changes, facts, given, method, recipe)
         if request._learns_alone():
-            recipe = auto.ONE_GPU if facts.machine.device == "cuda" else auto.ONE_CORE
+            usual = auto.ONE_GPU if facts.machine.device == "cuda" else auto.ONE_CORE
+            recipe = auto.MADE_FOR.get(_name(given) or "", usual)
             return replace(request, given={**given, "recipe": recipe}, recipe=recipe)
         return request
 
@@ -88,14 +89,14 @@ class Request:
         """Whether one of `auto.SPEED_RUNS` may be the default: the user has chosen no part of another."""
         given, encoder = self.given, section(self.given, "encoder")
         is_open = given.get("recipe", "auto") == "auto" and not given.keys() & {"teacher", *KINDS}
-        allowed = {"resize", "name"} if _name(given) in auto.WIDER else {"resize"}
+        allowed = {"resize", "name"} if _name(given) in auto.MADE_FOR else {"resize"}
         is_new = self.recipe == auto.PHOTOGRAPHS and encoder.keys() <= allowed
         return is_open and is_new and self.method in auto.LEARN_ALONE
 
     def _learns_alone(self) -> bool:
         if not self.may_learn_alone or (found := self.facts.images) is None:
             return False
-        if _name(self.given) in auto.WIDER:  # they were made for this recipe
+        if _name(self.given) in auto.MADE_FOR:
             return True
         checked = layered(replace(self, facts=replace(self.facts, images=None)))
         chosen = {key: getattr(checked, key) for key in ("epochs", "view_size") if key in self.given}

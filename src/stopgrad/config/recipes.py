@@ -107,7 +107,7 @@ ONE_CORE: dict[str, Any] = {
 # The same for one GPU. Chosen on training images of CIFAR-10, see docs/measurements/gpu.md.
 ONE_GPU = merge(ONE_CORE, {
     "view_passes": "joint",
-    "encoder": {"name": "convnet-256"},
+    "encoder": {"name": "convnet-128x3"},
     "projector": {"hidden": (1024,), "out": 128},
     "predictor": {"mlp": {"hidden": 1024}},
     "epochs": 100,

@@ -31,8 +31,8 @@ MARGIN = 1 + 1e-3
 are fitted only up to this bound."""
 
 KRYLOV = 32
-SQUARED = 1024
-"""Width up to which a GPU squares the whole matrix instead: more arithmetic, in a tenth of the calls."""
+LANCZOS_ON, SQUARED = ("cpu",), 1024
+"""Width up to which other devices square the whole matrix: more arithmetic, in a tenth of the calls."""
 
 
 def square_root(a: Tensor, top: Tensor) -> Tensor:
@@ -81,7 +81,7 @@ def top_eigenvalue(a: Tensor) -> Tensor:
     Uses the Lanczos method on A^2. Its relative error was below 1e-3 on all spectra tried, even the flattest
     (D = 2048). If the largest eigenvalue is far above the others, the result is exact up to rounding.
     """
-    if a.device.type != "cpu" and a.shape[-1] <= SQUARED:
+    if a.device.type not in LANCZOS_ON and a.shape[-1] <= SQUARED:
         return top_by_squaring(a, 3)
     size = a.diagonal(dim1=-2, dim2=-1).sum(-1).clamp(min=torch.finfo(a.dtype).tiny)
     scaled = a / size[..., None, None]
