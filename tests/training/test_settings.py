@@ -47,7 +47,8 @@ def test_every_recipe_serves_every_method():
             settings = resolve({"method": method, "recipe": recipe})
             assert (settings.method, settings.recipe) == (method, recipe)
             own = RECIPES[recipe] | RECIPES[recipe].get("methods", {}).get(method, {})
-            epochs = round(300_000 / 4096) if recipe == "one-core" else own["epochs"]  # for so many digits
+            for_digits = {"one-core": round(300_000 / 4096), "one-gpu": 200}
+            epochs = for_digits.get(recipe, own["epochs"])
             assert (settings.epochs, settings.batch_size) == (epochs, own["batch_size"])
 
 

@@ -44,12 +44,16 @@ class Convnet(nn.Module):
     training that leaves this layer as it is learns features that mean the same everywhere.
     """
 
+    grids = CELLS
+
     def __init__(self, name: str, channels: int) -> None:
         super().__init__()
         patterns, *self.widths = WIDTHS[name]
         first = nn.Conv2d(channels, patterns, kernel_size=4, stride=2, padding=1, bias=False)
         self.first = nn.Sequential(first, EqualContrast(), nn.ReLU(inplace=True))
-        self.grids, further = (DEEP_CELLS, DEEP[name]) if name in DEEP else (CELLS, (0, 0, 0))
+        if name in DEEP:
+            self.grids = DEEP_CELLS
+        further = DEEP.get(name, (0, 0, 0))
         pairs = enumerate(pairwise(WIDTHS[name]))
         self.blocks = nn.ModuleList(_block(*pair, place < POOLED, further[place]) for place, pair in pairs)
         areas = torch.tensor(self.grids).square().repeat_interleave(torch.tensor(self.widths))
