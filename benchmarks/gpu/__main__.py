@@ -22,6 +22,7 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from fnmatch import fnmatch
 from pathlib import Path
+from typing import Any
 
 import psutil
 
@@ -59,6 +60,7 @@ def main() -> None:
         images = stages.drawn(work / "images") if given.rehearse else given.images.resolve()
         out = given.out or (work / "results" if given.rehearse else harness.RESULTS / "gpu" / card())
         job = {"images": str(images), "work": place, "out": str(out), "rehearse": given.rehearse}
+        out.mkdir(parents=True, exist_ok=True)
         end, asked = began + 60 * given.minutes, []
         for own in stages.rounds(given.rehearse):
             groups = [
@@ -82,14 +84,17 @@ def stored(out: Path, name: str) -> Path:
     return out / f"{name}.json"
 
 
-def run_together(jobs: list[dict[str, object]], end: float) -> None:
+def run_together(jobs: list[dict[str, Any]], end: float) -> None:
     """Run each job in a process of its own, so that a crash ends no other. Kill them at the ``end``."""
     if time.time() >= end:
         return
     command = [sys.executable, "-m", "benchmarks.gpu", "--job"]
-    for process in [subprocess.Popen([*command, json.dumps(job)]) for job in jobs]:
+    for job, process in [(job, subprocess.Popen([*command, json.dumps(job)])) for job in jobs]:
         try:
-            process.wait(max(0.0, end - time.time()))
+            if status := process.wait(max(0.0, end - time.time())):
+                for name in job["names"]:
+                    if not stored(out := Path(job["out"]), name).exists():
+                        write_text(out / f"{name}.failed", f"its process ended with status {status}\n")
         except subprocess.TimeoutExpired:
             parent = psutil.Process(process.pid)
             for one in (*parent.children(recursive=True), parent):
@@ -104,7 +109,6 @@ def work_on(images: str, work: str, out: str, rehearse: bool, names: list[str], 
     from benchmarks.gpu.bench import Bench
 
     bench = Bench(Path(images), Path(work), Path(out), rehearse)
-    bench.out.mkdir(parents=True, exist_ok=True)
     for stage, one in map(stages.MEASUREMENTS.__getitem__, names):
         if not rehearse and time.time() + one.seconds > end:
             continue

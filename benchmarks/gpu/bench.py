@@ -75,10 +75,9 @@ class Bench:
         return done * images / (time.perf_counter() - began)
 
     def pretrain(self, name: str, flags: Sequence[object]) -> subprocess.Popen[bytes]:
-        """Start the real command for the run ``name``, with an empty cache of the compiler."""
-        caches = {
-            f"{tool}_CACHE_DIR": str(self.work / f"{name}-cache") for tool in ("TORCHINDUCTOR", "TRITON")
-        }
+        """Start the real command for the run ``name``, with empty caches."""
+        names = ("TORCHINDUCTOR_CACHE_DIR", "TRITON_CACHE_DIR", "XDG_CACHE_HOME")
+        caches = dict.fromkeys(names, str(self.work / f"{name}-cache"))
         words = [
             "pretrain",
             "--data",

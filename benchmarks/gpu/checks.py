@@ -1,6 +1,7 @@
 """Stage 1: whether the GPU computes what the CPU does, and whether a killed run resumes."""
 
 import time
+import traceback
 from functools import partial
 from itertools import islice
 from typing import Any
@@ -11,6 +12,7 @@ from torch import Tensor
 from benchmarks.gpu import embed
 from benchmarks.gpu.bench import METHODS, Bench, Measurement, endless
 from benchmarks.gpu.speed import RESNET
+from stopgrad.errors import UsageError
 from stopgrad.methods.catalog import CATALOG
 from stopgrad.selftest import selftest
 from stopgrad.stored.checkpoint import load_checkpoint
@@ -27,6 +29,8 @@ TINY = {
     "batch_size": 64,
     "precision": "fp32",
 }
+WAITING = ("optimal-predictor",)
+"""Methods whose steps wait for an eigendecomposition."""
 VARIANTS = {
     "isoloss, its paper's predictor": {
         "method": "isoloss",
@@ -65,12 +69,16 @@ def every_method(bench: Bench) -> dict[str, Any]:
     """Compare replayed steps of a small network with plain ones, and with those of the CPU."""
     names = METHODS[:2] if bench.rehearse else [name for name in CATALOG if name not in ("distil", "patches")]
     others = {"from_eager": {"compile": "none"}, "from_cpu": {"compile": "none", "device": "cpu"}}
-    cases = {name: {"method": name} for name in names} | VARIANTS
-    rows = {
-        name: compared(bench, TINY | own | {"compile": "cuda-graphs"}, **others)
-        for name, own in cases.items()
-    }
-    return {"passed": all(row["passed"] for row in rows.values()), "methods": rows}
+    cases, rows = VARIANTS | {name: {"method": name} for name in names}, {}
+    for name in sorted(cases, key=lambda name: name == "wmse"):  # cuSOLVER might spoil the process
+        try:
+            rows[name] = row = compared(bench, TINY | cases[name] | {"compile": "cuda-graphs"}, **others)
+        except (RuntimeError, UsageError):
+            rows[name] = row = {"passed": False, "error": traceback.format_exc()}
+        if row["passed"] and not bench.rehearse:
+            row["passed"] = row["replayed"] and row["waits"] == (name in WAITING)
+    failed = [name for name, row in rows.items() if not row["passed"]]
+    return {"passed": not failed, "failed": failed, "methods": rows}
 
 
 def compiled_step(method: str, bench: Bench) -> dict[str, Any]:

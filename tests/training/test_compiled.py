@@ -141,6 +141,14 @@ def test_only_the_passes_of_training_are_compiled_and_once(
     assert checkpoint["step"] == len(seen) == 4
 
 
+def test_half_precision_compiles_once(brief, tmp_path, compiler, unmeasured):
+    backend = Counting()
+    compiler(backend)
+    settings = brief(compile="default", precision="bf16", epochs=1, data={"limit": 48}, **FEW_LAYERS)
+    run(settings, tmp_path, show_progress=False)
+    assert backend.calls == 1
+
+
 def test_views_without_a_gradient(brief, tmp_path, compiler, unmeasured):
     backend = Counting()
     compiler(backend)

@@ -112,11 +112,12 @@ class RunSettings(StoredSettings):
     recipe: str = "auto"
     """Which default settings to use. auto chooses them to fit the images and the starting weights. paper uses
     the settings the method was published with. Other recipes have names, such as continue or digits-smoke.
-    For your own images, auto chooses one-core, or photographs with the closed forms added."""
+    For your own images, auto chooses one-core or one-gpu, or photographs with the closed forms added."""
     work: float | None = Field(None, ge=0)
     """The computing for which the defaults for your own images are chosen, in 10^15 operations. From 2 on,
     networks and images are larger. From 0.01 on, a CPU trains most images with the recipe one-core, whose
-    network grows at 0.02 and 0.3. null: what this machine does within --time, or in 15 minutes."""
+    network grows at 0.02 and 0.3, and an NVIDIA GPU with one-gpu, whose network grows at 8. null: what this
+    machine does within --time, or in 15 minutes."""
     data: DataSettings = DataSettings()
     """Which images to learn from."""
     views: str | Views
@@ -176,7 +177,8 @@ class RunSettings(StoredSettings):
     evaluation: EvaluationSettings = EvaluationSettings()
     """What is measured, and on which images."""
     checkpoint_minutes: float = Field(10, gt=0)
-    """Longest time between two checkpoints, in minutes. A checkpoint is also saved after each epoch."""
+    """Longest time between two checkpoints, in minutes. A checkpoint is also saved after each epoch; on
+    an NVIDIA GPU only as often as a fiftieth of the time allows."""
     drop_registers: bool = False
     """Load weights with register tokens into a network without them, as releases up to 0.3 did."""
     frozen_stages: int = Field(0, ge=0, lt=STAGES)

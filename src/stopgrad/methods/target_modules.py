@@ -272,7 +272,7 @@ class MemoryTarget(TargetModule):
         mean = torch.stack([tv.to(self.rows.dtype) for tv in t]).mean(dim=0)
         numbers = all_gather_with_grad(_known(indices, self.rows))
         self.rows[numbers] = all_gather_with_grad(mean)
-        self.seen[numbers] = True
+        self.seen.index_fill_(0, numbers, True)
 
 
 class ExpectationTarget(TargetModule):

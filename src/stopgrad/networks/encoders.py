@@ -58,9 +58,10 @@ class EncoderSettings(Frozen):
     """resnet-s and resnet-m (small ResNets, which a CPU trains in minutes), resnet-p (resnet-s with one
     wide first layer, for first_layer=patches), resnet-w (resnet-p with more channels, for long runs),
     convnet-s (for the bundled digits), convnet-64, -128 and -256 (four convolutions, for the recipe
-    one-core), convnet-m (its encoder in release 0.5), resnet18, resnet50, or timm/NAME for any model of timm,
-    also with arguments: timm/resnet18(act_layer='silu'). timm/resnet18(stages=2) has only the first two
-    stages, which --stages 2 asks for too. auto chooses one that suits the images and the device."""
+    one-core), convnet-m (its encoder in release 0.5), convnet-128x3 and -256x3 (ten convolutions, for the
+    recipe one-gpu), resnet18, resnet50, or timm/NAME for any model of timm, also with arguments:
+    timm/resnet18(act_layer='silu'). timm/resnet18(stages=2) has only the first two stages, which --stages 2
+    asks for too. auto chooses one that suits the images and the device."""
     stem: Stem = "auto"
     """The first layers of a ResNet. imagenet: shrink the sides of images to a quarter (He et al. 2016,
     table 1). cifar: keep the size, for small images (Chen et al. 2020, appendix B.9). cifar-pooled: the same,
@@ -77,10 +78,10 @@ class EncoderSettings(Frozen):
     first_layer: Literal["random", "whitened", "patches"] = "random"
     """How the first convolution starts. random: with random filters. whitened: its filters are the main
     patterns of your images, at equal strength. A new network then learns faster. patches: they are clusters
-    of small patches, as in the patch teacher, and are not trained. Nor are the whitened ones of convnet-64,
-    -128 and -256."""
+    of small patches, as in the patch teacher, and are not trained. Nor are the whitened ones of convnet-64
+    to -256x3."""
     last_layer: Literal["trained", "solved"] = "trained"
-    """The last linear layer of resnet-s, -p, -w and -m, and of convnet-64 to -256. solved: after the
+    """The last linear layer of resnet-s, -p, -w and -m, and of convnet-64 to -256x3. solved: after the
     training, it is replaced by the closed form of linear BYOL on its inputs, which keeps what an image shares
     with its views. The first stages of a ResNet get such a layer for this purpose, and linear=True in their
     name."""

@@ -51,7 +51,7 @@ OUTCOMES: dict[str, tuple[Tone, str]] = {
 }
 """The tone and the headline for each outcome of the comparison with the frozen network."""
 OTHERS, OTHERS_ALONE = ("isoloss", "patches"), ("isoloss", "simsiam")
-"""Methods that a report may suggest to try next, and the same for the recipe one-core."""
+"""Methods that a report may suggest to try next, and the same for one-core and one-gpu."""
 REPLACEABLE = 0.7
 """Share of the frozen vector from which cheaper layers can hardly predict an adapted encoder."""
 LATE = 0.75
@@ -415,7 +415,7 @@ def _other_method(run: Run, folder: str) -> list[Step]:
         return []
     if "stages=" in str(_part(settings, "encoder").get("name")):  # patches would undo its pretraining
         return []
-    is_alone = settings.get("recipe") == "one-core"
+    is_alone = settings.get("recipe") in ("one-core", "one-gpu")
     other = next(name for name in (OTHERS_ALONE if is_alone else OTHERS) if name != settings["method"])
     recipe = "" if settings.get("recipe", "auto") == "auto" else f" --recipe {quote(settings['recipe'])}"
     weights = _part(settings, "encoder").get("weights")

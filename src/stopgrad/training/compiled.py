@@ -9,6 +9,7 @@ import logging
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import Any
 
 import torch
 from torch import Tensor
@@ -98,7 +99,10 @@ class Compiled:
     ) -> None:
         self._learner, self._mode, self._fabric, self._progress = learner, mode, fabric, progress
         own = WITHOUT_GRAPHS.get(mode, mode) if is_recorded else mode
-        self._branch = torch.compile(learner.branch, mode=own, dynamic=False)
+        how: dict[str, Any] = {"mode": own}
+        if own == "default" and fabric.device.type == "cuda":
+            how = {"options": {"deterministic": True}}  # else a clock would choose the order of sums
+        self._branch = torch.compile(learner.branch, dynamic=False, **how)
         self._works: bool | None = None  # not tried yet
 
     @property
@@ -153,6 +157,7 @@ class Compiled:
     ) -> str | None:
         """Try a forward and a backward pass without changing any state; return the error in one line."""
         learner = self._learner
+        views = self._fabric.strategy.precision.convert_input(views)  # as in a step, or that compiles again
         weights = [w for w in learner.parameters() if w.requires_grad]
         before = [(buffer, buffer.clone()) for buffer in learner.buffers()]
         cuda = [self._fabric.device] if self._fabric.device.type == "cuda" else []

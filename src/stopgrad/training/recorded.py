@@ -17,6 +17,9 @@ from typing import Any, Generic, TypeVar
 import torch
 from torch import Tensor
 
+from stopgrad._utils.devices import is_out_of_memory
+from stopgrad.errors import UsageError, first_line
+
 log = logging.getLogger(__name__)
 T = TypeVar("T")
 
@@ -77,13 +80,23 @@ def watched(function: Callable[[], T]) -> tuple[T, bool]:
 
 
 def record(function: Callable[[], T]) -> tuple[Callable[[], None], T]:
-    """Record a function's kernels without running them. Return the replay, and the tensors that it fills."""
+    """Record a function's kernels without running them. Return the replay, and the tensors that it fills.
+
+    Raises:
+        UsageError: if CUDA cannot record them. PyTorch cannot go on after that.
+    """
     graph, collects = torch.cuda.CUDAGraph(), gc.isenabled()
     gc.disable()  # deleting an earlier graph would spoil the recording
     try:
         # other threads, such as those that load images, may use the GPU meanwhile
         with torch.cuda.graph(graph, capture_error_mode="thread_local"):
             return graph.replay, function()
+    except RuntimeError as error:
+        if is_out_of_memory(error):
+            raise
+        raise UsageError(
+            f"compile: CUDA cannot record this step ({first_line(error)}); start again with --compile none"
+        ) from error
     finally:
         if collects:
             gc.enable()

@@ -48,6 +48,8 @@ TRIED, FEW_TRIED = 16, 3
 """Maximum number of steps for measuring the speed, and the number after which `TRIED_SECONDS` applies."""
 TRIED_SECONDS, SLOW_SECONDS = 1.5, 12.0
 """Time limits of this measurement in seconds: after `FEW_TRIED` steps, and before."""
+SETTLING = 3.0
+"""Seconds for which a GPU trains before a time limit changes the length of its run."""
 
 
 class Diverged(RuntimeError):
@@ -247,9 +249,12 @@ class Trainer:
         with self.step.replaying():
             for steps in (WARM_UP + 1, TRIED):
                 began = time.perf_counter()
-                losses = [self._step(batch)[0].loss for _ in range(steps)]
-                float(losses[-1])  # waits
-        return (time.perf_counter() - began) / TRIED
+                for _ in range(steps):
+                    nodes, lr = self._step(batch)
+                float(nodes.loss)  # waits
+            each = (time.perf_counter() - began) / TRIED
+            self._read(nodes, batch, lr)  # it loads libraries, which would slow the first epoch
+        return each
 
     def checkpoint(self) -> dict[str, Any]:
         """Return the entries of a `Checkpoint` at this step."""
@@ -322,6 +327,10 @@ class Trainer:
         # the first steps after a resume are slow
         if self.limit is None or not timed or (self.longest is not None and timed < LOG_EVERY):
             return self.total
+        if self.fabric.device.type == "cuda":  # its first epochs are too short to show its speed
+            is_early = now - self._began[0] < SETTLING < self.limit.latest - now and left > 2 * timed
+            if self.fabric.broadcast(is_early):
+                return self.total
         fitting = self.limit.steps(now, left, (now - self._began[0]) / timed)
         if self.longest is not None:
             fitting = min(fitting, self.longest - step)
