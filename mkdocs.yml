@@ -133,6 +133,7 @@ nav:
       - measurements/ablation.md
       - measurements/methods.md
       - measurements/one_core.md
+      - measurements/gpu.md
       - measurements/accuracy.md
       - measurements/defaults.md
       - measurements/pretrained.md
