@@ -48,10 +48,16 @@ def main() -> None:
         return work_on(**json.loads(given.job))
     if not given.rehearse and not (given.images and (given.images / "train").is_dir()):
         parser.error("name a folder of CIFAR-10 with the subfolders train and test, or add --rehearse")
+    if not given.minutes > 0 or (given.out and given.out.is_file()):
+        parser.error("--minutes must be above 0, and --out a folder")
     import torch
 
     from benchmarks.gpu import stages
 
+    known = [name for own in stages.rounds(given.rehearse) for group in own for name in group]
+    for pattern in given.only:
+        if not any(fnmatch(name, pattern) for name in known):
+            parser.error(f"--only {pattern}: matches none of {', '.join(known)}")
     if not given.rehearse and not torch.cuda.is_available():
         parser.error("PyTorch finds no NVIDIA GPU; --rehearse runs on the CPU")
 

@@ -9,6 +9,7 @@ from stopgrad.config import auto
 from stopgrad.config.resolve import resolve
 from stopgrad.data.arrangement import Arrangement
 from stopgrad.data.batches import Batch
+from stopgrad.errors import UsageError
 from stopgrad.networks.convnets import WIDTHS
 from stopgrad.runs.processes import launch
 from stopgrad.training import compiled
@@ -125,3 +126,16 @@ def test_the_script_has_the_values_and_takes_the_steps_of_the_recipe(session):
         expected, _ = trainer._step(Batch(torch.arange(8), tuple(views), None))
         found = step(session.embedder.normalise(views.flatten(0, 1)))
         torch.testing.assert_close(found, expected.loss, rtol=0, atol=2e-4)
+
+
+def test_the_supervised_reference_does_not_claim_joint_passes():
+    given = {"recipe": "one-gpu", "method": "supervised"}
+    assert resolve(given).view_passes == "separate"
+    with pytest.raises(UsageError, match="view_passes: method 'supervised' has only separate passes"):
+        resolve(given | {"view_passes": "joint"})
+
+
+def test_joint_passes_normalise_all_views_together(session):
+    views = torch.rand(4, 8, 3, 24, 24)
+    nodes = copy.deepcopy(session.learner)(tuple(views))
+    torch.testing.assert_close(torch.cat(nodes.h), session.learner.encoder(views.flatten(0, 1)))

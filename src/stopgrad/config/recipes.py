@@ -112,6 +112,7 @@ ONE_GPU = merge(ONE_CORE, {
     "predictor": {"mlp": {"hidden": 1024}},
     "epochs": 100,
     "batch_size": 256,
+    "methods": {"supervised": {"view_passes": "separate"}},
 })  # fmt: skip
 
 # What release 0.5 called one-core. Its runs and the stored table of methods name it.

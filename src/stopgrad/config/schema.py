@@ -194,6 +194,8 @@ class RunSettings(StoredSettings):
                 raise ValueError(f"{given[0]}: method 'supervised' has no {given[0]}, remove it")
             if self.teacher is not None:
                 raise ValueError("teacher: method 'supervised' has no teacher, remove it")
+            if self.view_passes == "joint":
+                raise ValueError("view_passes: method 'supervised' has only separate passes")
         elif missing := [axis for axis, part in parts.items() if part is None]:
             raise ValueError(f"{missing[0]}: method '{self.method}' needs a {missing[0]}, it cannot be null")
         try:
