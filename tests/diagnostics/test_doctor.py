@@ -1,5 +1,6 @@
 import math
 from dataclasses import replace
+from statistics import fmean
 
 import pytest
 from hypothesis import given
@@ -83,7 +84,9 @@ def test_shorter_vectors_or_less_alike_views_alone_are_no_fault(first, later, de
 
 
 def test_every_class_has_a_rule_and_fixes():
-    assert {rule.verdict for rule in RULES} == set(FIXES) - {"too-few-images"} == set(BROKEN)
+    assert (
+        {rule.verdict for rule in RULES} == set(FIXES) - {"too-few-images", "identical-images"} == set(BROKEN)
+    )
     assert set(FIXES) == set(VERDICTS) - {"healthy"}
 
 
@@ -228,7 +231,7 @@ def test_one_part_that_moves_is_enough():
 
 
 def test_with_unchanged_weights_a_higher_loss_is_chance():
-    higher = {"steps": 20, "loss": lambda i: 0.01 * (i > 0) + 0.001 * (i % 2)}
+    higher = {"steps": 20, "loss": lambda i: 0.01 * i}
     assert examine(run(**higher, moved_network=lambda i: 0.1)).verdict == "diverged"
     assert examine(run(**higher, moved_network=lambda i: 1e-5)).verdict == "unchanged-weights"
 
@@ -247,13 +250,19 @@ def test_when_a_loss_began_to_rise_is_as_the_rule_says_at_each_reading(losses):
     """By the rule's words, over the losses up to a reading."""
 
     def rising(i):
-        known = [loss for loss in losses[: i + 1] if loss is not None]
+        known = [loss for loss in losses[: i + 1] if loss is not None and math.isfinite(loss)]
         if not known or abs(known[-1]) > HUGE * (1 + abs(known[0])):
             return bool(known)
-        lowest = min((loss for loss in known if not math.isnan(loss)), default=math.inf)
-        quarter = known[len(known) - len(known) // 4 :]
-        allowed = max(RISEN * (known[0] - lowest), 0.05 * abs(known[0]))
-        return len(known) >= 8 and sum(quarter) / len(quarter) > known[0] + allowed
+        if len(known) < 8:
+            return False
+        start, size, n = known[0], max(1, abs(known[0])), len(known) // 4
+        end, before = sum(known[-n:]) / n, sum(known[-2 * n : -n]) / n
+        last = known[-64:]
+        noise = fmean((a - 2 * b + c) ** 2 for a, b, c in zip(last, last[1:], last[2:], strict=False)) / 6
+        rises = end - before > max(0.02 * size, 5 * math.sqrt(2 * noise / n))
+        rises |= end > start + size / 2 and end - before > 0.05 * size
+        is_above = end > start + max(RISEN * (start - min(known)), 0.05 * size)
+        return is_above and (rises or end > start + max(1, size / 4))
 
     readings = run(steps=len(losses), loss=lambda i: losses[i])
     rule = next(rule for rule in RULES if rule.shows.__name__ == "_rising")
@@ -424,10 +433,9 @@ def test_a_part_that_does_not_learn_comes_before_a_loss_that_drifts_up():
 
 
 @pytest.mark.parametrize("start", [-0.02, 0.0, 0.001])
-def test_a_small_rise_of_a_loss_near_zero_has_a_low_confidence(start):
+def test_a_small_rise_of_a_loss_near_zero_is_no_divergence(start):
     small, large = (examine(run(loss=after(1, start + rise, start))) for rise in (0.01, 10.0))
-    assert small.verdict == large.verdict == "diverged"
-    assert small.confidence < 0.55
+    assert (small.verdict, large.verdict) == ("constant-loss", "diverged")
     assert large.confidence > 0.9
 
 

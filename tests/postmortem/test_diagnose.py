@@ -6,11 +6,12 @@ import numpy as np
 import pytest
 import torch
 
-from stopgrad import diagnostics, jobs
+from stopgrad import diagnostics
 from stopgrad._utils.files import to_json
 from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import facts_of
 from stopgrad.errors import UsageError
+from stopgrad.jobs import pretraining
 from stopgrad.postmortem.diagnose import diagnose
 
 from ..data.few_digits import few_held_out
@@ -182,7 +183,7 @@ def test_the_parts_of_the_method_name_the_cause(tmp_path):
 @few_held_out()
 def test_a_real_run_is_read_as_its_summary_has_it(tmp_path, quick_probes):
     out = tmp_path / "run"
-    summary = jobs.pretraining.training.run(
+    summary = pretraining.training.run(
         resolve({
             "method": "simsiam", "recipe": "digits-smoke", "epochs": 1,
             "data": {"name": "digits", "limit": 128}, "evaluation": {"images": 64, "control": False},

@@ -14,7 +14,7 @@ from stopgrad.diagnostics import Reading, examine, remedies
 from stopgrad.diagnostics.series import evidence_series
 from stopgrad.explorer.runs import Given
 from stopgrad.report import sections
-from stopgrad.report.answer import NO_FAULT, answer, method_name
+from stopgrad.report.answer import NO_FAULT, answer, method_name, next_steps
 from stopgrad.report.figures.evidence import evidence_figure
 from stopgrad.stored.run import Run
 
@@ -52,6 +52,11 @@ def paired(measure, before, after, half):
     return {measure: after, "untrained": {measure: before}, "learned": learned}
 
 
+def both(knn_before, knn, probe_before, probe):
+    untrained = {"knn": knn_before, "linear_probe": probe_before}
+    return paired("knn", knn_before, knn, 0.03) | {"linear_probe": probe, "untrained": untrained}
+
+
 STOPPED = {"ranks": (30, 2.6, 3.07), "final": (3.6, 3.6)}
 KEPT = {"knn": 0.8, "start": {"knn": 0.8}, "exported": "start"}
 CASES = {
@@ -63,6 +68,9 @@ CASES = {
     "kNN fell by chance": ("healthy", paired("knn", 0.67, 0.66, 0.02)),
     "quality fell": ("nothing-learned", paired("quality", 3.0, 2.8, 0.1)),
     "quality fell by chance": ("healthy", paired("quality", 3.0, 2.5, 0.6)),
+    "kNN fell, and the probe rose": ("healthy", both(0.67, 0.60, 0.57, 0.72)),
+    "kNN rose, and the probe fell": ("healthy", both(0.60, 0.67, 0.72, 0.57)),
+    "kNN fell, and the probe rose by chance": ("nothing-learned", both(0.67, 0.60, 0.57, 0.59)),
     "no interval was stored": ("nothing-learned", {"knn": 0.41, "untrained": {"knn": 0.67}}),
     "few test images": ("healthy", {"knn": 0.41, "untrained": {"knn": 0.67}, "test_images": 10}),
     "no control": ("nothing-learned", {"knn": 0.41, "epochs": ({"knn": 0.54}, {"knn": 0.3})}),
@@ -85,6 +93,59 @@ def test_every_place_gives_the_same_verdict_on_a_stored_run(case, tmp_path):
     assert ("Use the encoder in other programs" in header) == (verdict == "healthy" or "exported" in content)
     result = CliRunner().invoke(app, ["diagnose", str(tmp_path), "--fail-on-collapse"])
     assert result.exit_code == (verdict != "healthy")
+
+
+def test_accuracies_that_disagree_are_both_named_and_more_training_comes_first(tmp_path):
+    run = stored(tmp_path, **CASES["kNN fell, and the probe rose"][1])
+    said = answer(run)
+    assert (said.tone, said.headline) == (
+        "open",
+        "The encoder is better by one measure, and worse by another.",
+    )
+    assert said.why == (
+        "The measures disagree: the kNN accuracy fell from 67.0 to 60.0 % on test images, but the accuracy "
+        "of a linear classifier rose from 57.0 to 72.0 % on test images."
+    )
+    assert said.why in sections.header(run)
+    assert run.diagnosis.confidence == 0.5
+    assert next_steps(run)[0].why.startswith("Train for as many epochs again")
+
+
+@pytest.mark.parametrize(("knn", "verdict"), [(0.75, "healthy"), (0.61, "nothing-learned")])
+def test_a_lower_quality_is_no_fault_beside_a_clearly_higher_accuracy(knn, verdict, tmp_path):
+    epochs = [{"quality": 3.0}, {"quality": 2.0, "step": 120}]
+    settings = {"schedule": {"warmup_epochs": 0}}
+    run = stored(tmp_path, [30] * 6, epochs=epochs, settings=settings, **paired("knn", 0.6, knn, 0.03))
+    assert run.diagnosis.verdict == verdict
+    assert ("The measures disagree: measured without labels" in answer(run).why) == (verdict == "healthy")
+
+
+FLAT = node(20) | {"std": 0.019}
+
+
+@pytest.mark.parametrize(("decay", "cause", "flags"), [
+    (0.1, remedies.TOO_MUCH_DECAY, "--set optimizer.weight_decay=0.0004"),
+    (1e-4, remedies.UNSETTLED, "--set epochs=4"),
+])  # fmt: skip
+def test_a_short_run_whose_summary_shows_a_collapse_is_not_healthy(decay, cause, flags, tmp_path):
+    settings = {"epochs": 2, "optimizer": {"name": "sgd", "lr": 0.01, "weight_decay": decay}}
+    found = stored(tmp_path, settings=settings, z=FLAT).diagnosis
+    assert (found.verdict, found.cause, found.fixes[0].flags) == ("normalisation-leak", cause, flags)
+    assert found.evidence[0].value == 0.019
+
+
+def test_after_a_few_steps_a_collapse_in_evaluation_mode_is_named_but_no_fault():
+    found = examine([Reading(5, {"z": node(20), "z_eval": FLAT}, final=True)])
+    assert (found.verdict, found.confidence, found.evidence[-1].value) == ("healthy", 0.5, 0.019)
+    assert found.evidence[-1].says.startswith("the measures disagree: in evaluation mode, all z point")
+
+
+@pytest.mark.parametrize(("summary", "disagree"), [(node(20), True), (FLAT, False)])
+def test_a_collapse_says_if_the_summary_does_not_show_it(summary, disagree, tmp_path):
+    run = stored(tmp_path, z_train=FLAT, z=summary)
+    assert run.diagnosis.verdict == "complete-collapse"
+    assert ("The measures disagree: in evaluation mode" in answer(run).why) == disagree
+    assert all(series.below for series in run.series)
 
 
 @pytest.mark.parametrize(("knn", "verdict"), [(0.7, "nothing-learned"), (0.88, "healthy"), (None, "healthy")])

@@ -182,15 +182,15 @@ def test_every_command_is_one_of_ours_with_the_runs_own_paths(node, method, tmp_
     (0.72, 5000, -0.01, "are worse", True),
     (0.99, 53, -0.01, "not clearly", False),
     (None, 53, -0.1, "are worse", False),
-    (0.547, 53, 0.1, "has learned", True),
+    (0.547, 53, 0.1, "worse by another", True),
 ])  # fmt: skip
 def test_a_clear_loss_of_accuracy_is_named(probe, tested, knn_gain, headline, named, tmp_path):
     before = {"knn": 0.6, "linear_probe": 0.774}
     now = {"knn": 0.6 + knn_gain, "linear_probe": probe, "learned": learned(knn_gain > 0, knn_gain)}
     said = answer(run_of(tmp_path, **now, untrained=before, read={"splits": {"test": tested}, "given": []}))
     assert headline in said.headline
-    assert ("linear classifier" in said.learned) == named
-    assert not named or f"fell from 77.4 to {100 * probe:.1f} % on test images" in said.learned
+    assert (said.why + said.learned).count("linear classifier") == named
+    assert not named or f"fell from 77.4 to {100 * probe:.1f} % on test images" in said.why + said.learned
 
 
 def test_without_a_control_the_gain_on_validation_images_is_named(tmp_path):

@@ -225,7 +225,7 @@ def session():
 COURSES = {"healthy": healthy(), **BROKEN}
 
 
-@pytest.mark.parametrize("verdict", [name for name in VERDICTS if name != "too-few-images"])
+@pytest.mark.parametrize("verdict", [name for name in VERDICTS if not name.endswith("-images")])
 def test_the_summary_says_what_the_doctor_says_of_every_failure(verdict, session, tmp_path, monkeypatch):
     """The end of a run is measured and judged by the code that does so after a training."""
     readings = COURSES[verdict]

@@ -1,4 +1,4 @@
-"""A few images as the encoder sees them: to notice blank ones, and for a sheet that users can look at.
+"""A few images as the encoder sees them: to notice blank or identical ones, and for a sheet to look at.
 
 Shapes: N images, C channels, S side.
 """
@@ -7,6 +7,7 @@ import logging
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import torch
 from PIL import Image
@@ -24,7 +25,7 @@ log = logging.getLogger(__name__)
 
 IMAGES, COLUMNS, SHOWN_BANDS, LARGEST = 32, 8, 32, 96
 FAINT = 1.5 / 255
-"""An image is blank if no channel has a larger standard deviation."""
+"""An image is blank if no channel has a larger standard deviation, and a copy if no pixel differs by more."""
 
 
 @dataclass(frozen=True)
@@ -50,10 +51,17 @@ class ViewSample:
         return cls(torch.cat(images), views.finish(torch.stack(crops), rows[:COLUMNS], seed=seed, epoch=0))
 
     @property
-    def facts(self) -> dict[str, float]:
-        """For the doctor: ``blank``, the share of blank images, if these are at least half."""
+    def facts(self) -> dict[str, Any]:
+        """For the doctor: ``blank``, the share of blank images, if these are at least half. Or ``copies``,
+        the numbers of ``sampled`` and ``different`` images, if at most a quarter is different."""
         share = float((self.images.std((2, 3)).amax(1) < FAINT).float().mean())
-        return {"blank": share} if share >= 0.5 else {}
+        if share >= 0.5:
+            return {"blank": share}
+        rows = self.images.flatten(1)
+        different = int((~(torch.cdist(rows, rows, p=torch.inf) < FAINT).tril(-1).any(1)).sum())
+        return (
+            {"copies": {"sampled": len(rows), "different": different}} if 4 * different <= len(rows) else {}
+        )
 
     def sheet(self) -> Tensor:
         """Return uint8 (H, W, 3): a row of images, two of views, and other than colours the first's bands."""
@@ -68,10 +76,16 @@ class ViewSample:
         return torch.cat(strips).mul(255).round().to(torch.uint8)
 
     def show(self, path: Path) -> None:
-        """Write the sheet as a PNG file, and warn of blank images."""
+        """Write the sheet as a PNG file, and warn of blank or identical images."""
         with whole_file(path) as temporary:
             Image.fromarray(self.sheet().numpy()).save(temporary)
-        if share := self.facts.get("blank"):
+        facts = self.facts
+        if copies := facts.get("copies"):
+            log.warning(
+                "the images are identical: among %(sampled)d sampled ones are only %(different)d different "
+                "pictures; look at %(path)s", {**copies, "path": path},
+            )  # fmt: skip
+        if share := facts.get("blank"):
             log.warning(
                 "%.0f %% of %d sampled images are blank as they are read; look at %s, and check data.range, "
                 "data.bands and data.stack", 100 * share, len(self.images), path,

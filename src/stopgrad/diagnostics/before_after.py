@@ -2,9 +2,11 @@
 
 import math
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import Any, NamedTuple
 
-from stopgrad.diagnostics.diagnosis import Evidence
+from stopgrad.diagnostics.diagnosis import Diagnosis, Evidence, Reading
+from stopgrad.diagnostics.doctor import doubted, examine, failure
 from stopgrad.diagnostics.rules import QUALITY_LOST
 
 NAMES = {
@@ -74,15 +76,34 @@ def changes_on_validation(epochs: Sequence[Row], images: int) -> list[Change]:
     return _changes(evaluated[0], evaluated[-1], "validation", images)
 
 
-def clear_losses(changes: Sequence[Change]) -> tuple[Evidence, ...]:
-    """Return the evidence that the training has made the encoder worse; none if the first measure rose."""
-    if changes and changes[0].rose:
-        return ()
-    return tuple(
+def with_changes(
+    found: Diagnosis, changes: Sequence[Change], readings: Sequence[Reading], facts: Row
+) -> Diagnosis:
+    """Return the diagnosis of an ended run, given how its encoder has changed.
+
+    A run without another fault has learned nothing if a measure clearly fell, and none clearly rose. If both
+    happened, it has no fault, and its evidence says that the measures disagree.
+    """
+    gains = " and ".join(str(one) for one in changes if one.rose)
+    losses = tuple(
         Evidence(one.measure, "h", one.after, one.before - one.margin, True, str(one))
         for one in changes
         if one.fell
     )
+    if found.verdict == "nothing-learned" and gains:  # by the quality on validation images
+        losses += found.evidence
+        found = examine([_without_quality(reading) for reading in readings], facts)
+    if found.verdict != "healthy" or not losses:
+        return found
+    if not gains:
+        return failure("nothing-learned", losses, readings, facts)
+    return doubted(found, [replace(item, says=f"{item.says}, but {gains}") for item in losses])
+
+
+def _without_quality(reading: Reading) -> Reading:
+    """Return a reading in which the quality has not fallen. It stays one with an evaluation."""
+    is_evaluated = "quality_fall" in reading.scalars
+    return replace(reading, scalars={**reading.scalars, "quality_fall": 0.0}) if is_evaluated else reading
 
 
 def _changes(before: Row, after: Row, part: str, images: int) -> list[Change]:

@@ -29,10 +29,13 @@ Verdict = Literal[
     "nothing-learned",
     "colour-shortcut",
     "too-few-images",
+    "identical-images",
 ]
 VERDICTS: tuple[str, ...] = get_args(Verdict)
 NO_FAULT = "no fault found"
 """How the verdict "healthy" is printed."""
+DISAGREE = "the measures disagree: "
+"""How evidence begins that speaks against the verdict."""
 COLLAPSES: tuple[Verdict, ...] = ("complete-collapse", "dimensional-collapse", "predictor-collapse")
 """The verdicts that mean a collapse."""
 COMPARABLE: tuple[Verdict, ...] = ("healthy", "unchanged-weights", "nothing-learned")

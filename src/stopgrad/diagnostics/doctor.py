@@ -14,9 +14,17 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from stopgrad.diagnostics.diagnosis import Diagnosis, Evidence, Reading, Verdict
+from stopgrad.diagnostics.diagnosis import COLLAPSES, DISAGREE, Diagnosis, Evidence, Reading, Verdict
 from stopgrad.diagnostics.remedies import LARGE_STEPS, NOT_HELD, NOT_TAUGHT, THROWN, cause_of, fixes_for
-from stopgrad.diagnostics.rules import DEAD_GRADIENT, RULES, Readings, Rule, large_step, spread_of
+from stopgrad.diagnostics.rules import (
+    DEAD_GRADIENT,
+    RULES,
+    Readings,
+    Rule,
+    large_step,
+    spread_in_use,
+    spread_of,
+)
 
 # Measures that are certain, however near they are to their threshold
 CERTAIN = {
@@ -31,6 +39,8 @@ OF_FEW_IMAGES = {
     "dimensional-collapse", "predictor-collapse", "normalisation-leak", "nothing-learned",
     "unchanged-weights", "unrelated-views", "colour-shortcut",
 }  # fmt: skip
+# Verdicts that a sound training gets too, if its images are copies of a few
+OF_COPIES = {*OF_FEW_IMAGES, "complete-collapse", "constant-loss", "shrinking-vectors"}
 
 
 def examine(readings: Sequence[Reading], facts: Mapping[str, Any] | None = None) -> Diagnosis:
@@ -42,9 +52,10 @@ def examine(readings: Sequence[Reading], facts: Mapping[str, Any] | None = None)
             not depend on them: ``stops_gradient``, ``predictor`` (its kind), ``symmetric``, ``ema`` (tau or
             None), ``weight_decay``, ``sigma2``, ``tau``, and ``lr_scale`` (the factor for the predictor's
             learning rate). With ``settings``, the settings of the run as plain values, the fixes also have
-            flags for `stopgrad pretrain`. ``blank`` says that most images are blank. ``few_images``,
-            the number of training images if it is below `FEWEST_IMAGES`, is the one fact that can change
-            the verdict: to "too-few-images".
+            flags for `stopgrad pretrain`. ``blank`` says that most images are blank. Two facts can change
+            the verdict: ``few_images``, the number of training images if it is below `FEWEST_IMAGES`, to
+            "too-few-images", and ``copies``, the numbers of ``sampled`` images and of ``different`` ones if
+            most are copies, to "identical-images".
 
     Raises:
         ValueError: if there is no reading.
@@ -69,7 +80,16 @@ def examine(readings: Sequence[Reading], facts: Mapping[str, Any] | None = None)
     evidence = tuple(spread_of(readings, last))
     passed = [item for item in evidence if not item.below]
     evidence = tuple(replace(item, says=item.says + ONLY_P) if item.below else item for item in evidence)
-    return Diagnosis("healthy", _confidence(passed), None, evidence, None, (), _measures(readings))
+    found = Diagnosis("healthy", _confidence(passed), None, evidence, None, (), _measures(readings))
+    early = ", as is usual after so few steps"
+    doubts = [replace(item, says=item.says + early) for item in spread_in_use(readings[-1]) if item.below]
+    return doubted(found, doubts)
+
+
+def doubted(found: Diagnosis, against: Sequence[Evidence]) -> Diagnosis:
+    """Return a diagnosis with evidence that speaks against its verdict, and then the lowest confidence."""
+    said = tuple(replace(item, says=DISAGREE + item.says) for item in against)
+    return replace(found, evidence=found.evidence + said, confidence=0.5) if said else found
 
 
 def failure(
@@ -81,6 +101,11 @@ def failure(
 ) -> Diagnosis:
     """Return the diagnosis of a failure that began at the step ``since``, with its cause and its fixes."""
     facts, measures = facts or {}, _measures(readings)
+    if (copies := facts.get("copies")) and not facts.get("blank") and verdict in OF_COPIES:
+        kinds = "one picture" if copies["different"] == 1 else f"{copies['different']} pictures"
+        same = f"{copies['sampled']} images that were drawn at random are copies of {kinds}"
+        fixes = fixes_for("identical-images", same, facts)
+        return Diagnosis("identical-images", 1.0, None, evidence, same, fixes, measures)
     if facts.get("few_images") and not facts.get("blank") and verdict in OF_FEW_IMAGES:
         few = f"too few images to judge: {facts['few_images']} were trained on"
         fixes = fixes_for("too-few-images", few, facts)
@@ -93,7 +118,15 @@ def failure(
         evidence += tuple(item for item in large_step(readings[-1]) if item not in evidence)
     if cause in (NOT_TAUGHT, NOT_HELD):
         evidence += tuple(_gradient(readings[-1], item.of) for item in evidence)
-    return Diagnosis(verdict, confidence, since, evidence, cause, fixes_for(verdict, cause, facts), measures)
+    found = Diagnosis(verdict, confidence, since, evidence, cause, fixes_for(verdict, cause, facts), measures)
+    return doubted(found, _passed_in_use(evidence, readings[-1]) if verdict in COLLAPSES else ())
+
+
+def _passed_in_use(evidence: Sequence[Evidence], reading: Reading) -> list[Evidence]:
+    """Return the measures of z in evaluation mode, if none is below the threshold that shows the collapse."""
+    limits = {item.measure: item.threshold for item in evidence if item.of == "z" and item.below}
+    same = [item for item in spread_in_use(reading) if item.measure in limits]
+    return same if all(item.value >= limits[item.measure] and not item.below for item in same) else []
 
 
 def _gradient(reading: Reading, part: str) -> Evidence:

@@ -18,6 +18,8 @@ Settings = Mapping[str, Any]
 TAU = 0.99
 ADDED_DECAY, DECOUPLED_DECAY = 4e-4, 0.05
 """Usual weight decays: for optimisers that add them to the gradient, such as SGD, and for AdamW and Muon."""
+SETTLED = 50
+"""Steps after which running statistics with momentum 0.1 have forgotten their start."""
 LARGE_SHARE = 0.2
 """A step is very large if it changes the weights by at least this share of their norm."""
 
@@ -42,6 +44,7 @@ NOT_TAUGHT = (
     "no gradient reaches the predictor: the loss detaches the prediction instead of the target, "
     "or it is sg.isoloss, which trains no predictor"
 )
+UNSETTLED = f"{SUSPECTED} the short run, in which batch normalisation has not caught up with the weights"
 _NOT_COMPUTED = "predictor.after_step is never called"
 NOT_HELD = "this part has a gradient, but no optimiser updates it"
 
@@ -151,6 +154,7 @@ OTHER_METHOD = Fix(
     "docs/measurements/defaults.md",
 )
 LONGER = Fix("train for twice as many epochs", "an encoder can become worse at first, and better later")
+_SETTLE = Fix(LONGER.change, "the statistics of batch normalisation catch up with the weights")
 
 FIXES: dict[str, tuple[Fix, ...]] = {
     "reversed-loss": (
@@ -214,6 +218,10 @@ FIXES: dict[str, tuple[Fix, ...]] = {
     "too-few-images": (
         Fix("add images, with or without labels", "a few hundred are enough to judge a training"),
     ),
+    "identical-images": (
+        Fix("look at views.png in the run's folder; use images that differ, or check data.range",
+            "no training can tell identical images apart"),
+    ),
     "colour-shortcut": (STRONGER, OTHER_METHOD),
 }  # fmt: skip
 
@@ -233,6 +241,7 @@ FIRST = {
     TOO_MUCH_DECAY: LESS_DECAY,
     NOT_TAUGHT: OTHER_SIDE,
     NOT_HELD: HOLD,
+    UNSETTLED: _SETTLE,
 }
 
 
@@ -251,6 +260,8 @@ def cause_of(
         return BLANK
     if verdict in ("diverged", "nan-ahead"):
         return _beyond_recipes(facts, readings)
+    if verdict == "normalisation-leak" and (readings[-1].step or 0) < SETTLED:
+        return _beyond_recipes(facts, readings) or UNSETTLED
     if verdict not in (*COLLAPSES, "nothing-learned"):
         return None
     if facts.get("stops_gradient") is False:
@@ -485,6 +496,10 @@ def _stronger(settings: Settings) -> dict[str, Any]:
     return {"views": "simclr-32" if small else "simclr-96"}
 
 
+def _longer(settings: Settings) -> dict[str, Any]:
+    return {"epochs": 2 * settings["epochs"]} if settings.get("epochs") else {}
+
+
 _MILD = ("mild", "middle", "digits")
 CHANGES: dict[Fix, Callable[[Settings], dict[str, Any]]] = {
     STOP: _stop_gradient,
@@ -506,6 +521,7 @@ CHANGES: dict[Fix, Callable[[Settings], dict[str, Any]]] = {
     OTHER_VIEW: _other_view,
     MILDER: lambda own: {} if str(own.get("views")).startswith(_MILD) else {"views": "mild"},
     STRONGER: _stronger,
-    LONGER: lambda own: {"epochs": 2 * own["epochs"]} if own.get("epochs") else {},
+    LONGER: _longer,
+    _SETTLE: _longer,
 }
 """Fixes that change settings. The others concern data or code, which only the user can change."""

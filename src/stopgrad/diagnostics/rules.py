@@ -15,7 +15,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from stopgrad.diagnostics.diagnosis import Evidence, Reading, Verdict
-from stopgrad.diagnostics.remedies import LARGE_SHARE
+from stopgrad.diagnostics.remedies import LARGE_SHARE, SETTLED
 from stopgrad.diagnostics.verdict import RANK_COLLAPSED, STD_COLLAPSED, Fingerprint, fingerprint, judge
 
 # Vectors are identical, up to rounding, if their squared distance after l2-normalisation is below this
@@ -23,8 +23,9 @@ IDENTICAL = 1e-9
 # Views are noise if the correlation of neighbouring pixels is below SMOOTH, and sigma^2 is at least NOISY.
 # One alone is not enough: two crops of a texture share no pixels, and data other than photographs are rough
 SMOOTH, NOISY = 0.2, 10.0
-# z is collapsing if its std is below CONE, and below FALLEN times its value FALLEN_OVER readings earlier
-CONE, FALLEN, FALLEN_OVER = 0.1, 0.9, 3
+# z is collapsing if its std is below CONE, and below FALLEN times its value FALLEN_OVER readings earlier, or
+# at a later reading that is FALLEN_STEPS steps old
+CONE, FALLEN, FALLEN_OVER, FALLEN_STEPS = 0.1, 0.9, 3, 60
 # The predictor alone has collapsed if the std of p is below this share of the std of z
 PREDICTED = 0.05
 # A projector is dead if at least this share of its outputs is zero, or if its gradient's norm is below this
@@ -34,8 +35,11 @@ DEAD_ROWS, DEAD_GRADIENT = 0.5, 1e-12
 STILL = 1e-12
 FAR = 1e-3
 # Batch normalisation hides a collapse if the std or the rank of z in training mode is more than LEAK times
-# that in evaluation mode. Running statistics with momentum 0.1 have forgotten their start after SETTLED steps
-LEAK, SETTLED = 3.0, 50
+# that in evaluation mode
+LEAK = 3.0
+# An encoder that is delivered is judged in evaluation mode after this many steps. Before, it is still like an
+# untrained one, whose z hardly varies in that mode
+USABLE = 20
 # An overflow is predicted only if the norm has grown by more than GROWTH at each of the last GROWING readings
 GROWING, GROWTH = 4, 1.3
 # log10 of the largest norm whose square is still finite in single precision
@@ -45,8 +49,13 @@ RUNAWAY = 0.3
 # The loss is constant if its last CONSTANT_OVER values differ by less than CONSTANT, relative to its size, or
 # by less than UNIFORM if it is ln K, the loss of a uniform softmax over K values
 CONSTANT, UNIFORM, CONSTANT_OVER = 1e-6, 1e-3, 5
-# A loss diverges if it rises above its first value by this share of its largest decrease before,
-RISEN = 0.5
+# A loss is above its start if it exceeds its first value by RISEN times its largest decrease, and by ABOVE
+# times its size, which counts as at least 1. It diverges if it also still rises: from one quarter of the
+# readings to the next by STILL_RISING times its size, and by BEYOND_CHANCE standard errors. Once it is
+# WELL_ABOVE times its size above its start, ABOVE times its size is enough. It also diverges
+RISEN, ABOVE, STILL_RISING, BEYOND_CHANCE, WELL_ABOVE = 0.5, 0.05, 0.02, 5.0, 0.5
+# if it stays above its first value by at least 1 and by this share of its size,
+FAR_ABOVE = 0.25
 # or if its absolute value exceeds this many times (1 + that of the first loss)
 HUGE = 1e4
 # An encoder has learned nothing if its quality without labels is lower than before the training by more than
@@ -66,6 +75,8 @@ SETTLED_AFTER = 100
 # readings is below UNRELATED. This must be low because deep networks start slowly: with SimSiam on CIFAR-10,
 # a ResNet-50 had 0.06 to 0.22 at steps 100 to 150
 UNRELATED, UNRELATED_OVER = 0.05, 5
+# A single correlation is not too high by more than this. Earlier readings may be thousands of steps old
+BY_CHANCE = 0.1
 # The loss falls without learning if the norm of z is below SHRUNK times its first value, and the correlation
 # of two views is below both its first value and WEAK. Weight decay alone makes z shorter in sound runs too
 SHRUNK, WEAK = 0.5, 0.3
@@ -79,12 +90,12 @@ MISSING = math.nan
 
 @dataclass(frozen=True)
 class LossHistory:
-    """The K known losses of a run.
+    """The K known losses of a run. Those that are not finite, as in a skipped step, are left out.
 
     Attributes:
         known: for each reading, the number of known losses up to and including it.
         values: the losses in order. (K,) float64
-        lowest: for each loss, the smallest one so far; NaN is ignored. (K,) float64
+        lowest: for each loss, the smallest one so far. (K,) float64
     """
 
     known: list[int]
@@ -99,9 +110,10 @@ class Readings(list[Reading]):
     def losses(self) -> LossHistory:
         """The losses of all readings."""
         losses = [reading.loss for reading in self]
+        losses = [loss if loss is not None and math.isfinite(loss) else None for loss in losses]
         values = np.array([loss for loss in losses if loss is not None], np.float64)
         known = list(accumulate(int(loss is not None) for loss in losses))
-        return LossHistory(known, values, np.minimum.accumulate(np.where(np.isnan(values), math.inf, values)))
+        return LossHistory(known, values, np.minimum.accumulate(values))
 
     @cached_property
     def evaluated(self) -> list[dict[str, float]]:
@@ -160,7 +172,7 @@ def _not_finite_in_use(readings: Sequence[Reading], i: int) -> list[Evidence]:
 
 
 def _rising(readings: Readings, i: int) -> list[Evidence]:
-    """Check whether the loss is extremely large, or the mean of its last quarter is well above its start."""
+    """Check whether the loss is extremely large, or above its start and either far above or rising."""
     losses, known = readings.losses, readings.losses.known[i]
     if known == 0:
         return []
@@ -173,9 +185,28 @@ def _rising(readings: Readings, i: int) -> list[Evidence]:
         return []
     end = float(losses.values[known - known // 4 : known].sum()) / (known // 4)
     fallen = start - float(losses.lowest[known - 1])
-    threshold = start + max(RISEN * fallen, 0.05 * abs(start))
-    says = "the loss is higher than at the start"
-    return [Evidence("loss", "loss", end, threshold, False, says)] if end > threshold else []
+    size = max(1.0, abs(start))
+    threshold = start + max(RISEN * fallen, ABOVE * size)
+    if not end > threshold:
+        return []
+    if end > start + max(1.0, FAR_ABOVE * size):
+        return [Evidence("loss", "loss", end, threshold, False, "the loss is far higher than at the start")]
+    # vectors that begin in a narrow cone agree at first, so the loss rises while they spread out
+    spreads = measure_of(readings[i], "z", "std") > 2 * measure_of(readings[0], "z", "std")
+    if spreads or not _still_rises(losses.values[:known], size):
+        return []
+    return [Evidence("loss", "loss", end, threshold, False, "the loss is above its start, and still rises")]
+
+
+def _still_rises(losses: NDArray[np.float64], size: float) -> bool:
+    """Whether the last quarter of losses of about this ``size`` clearly exceeds the quarter before."""
+    count = len(losses) // 4
+    rise = losses[-count:].mean() - losses[-2 * count : -count].mean()
+    # second differences ignore a trend, and have six times the variance of the noise
+    variance = np.square(np.diff(losses[-64:], 2)).mean() / 6
+    by_chance = BEYOND_CHANCE * math.sqrt(2 * variance / count)
+    is_high = losses[-count:].mean() > losses[0] + WELL_ABOVE * size  # a few readings overstate the noise
+    return bool(rise > max(by_chance, STILL_RISING * size) or (is_high and rise > ABOVE * size))
 
 
 def _identical(readings: Sequence[Reading], i: int) -> list[Evidence]:
@@ -289,7 +320,7 @@ def _nan_ahead(readings: Sequence[Reading], i: int) -> list[Evidence]:
     """Predict an overflow of the norm of z from its growth at the last readings.
 
     It is predicted if the growth accelerates, or if the norm would overflow when the growth continues for as
-    many readings as there have been so far.
+    many steps as there have been so far.
     """
     if i < GROWING:
         return []
@@ -297,17 +328,37 @@ def _nan_ahead(readings: Sequence[Reading], i: int) -> list[Evidence]:
     if not all(0 < a < b / GROWTH for a, b in pairwise(norms)):
         return []
     growth = [math.log10(b / a) for a, b in pairwise(norms)]
-    if all(a < b for a, b in pairwise(growth)) and growth[-1] > RUNAWAY:
+    rates = [grown / gap for grown, gap in zip(growth, _gaps(readings, i), strict=True)]
+    if all(a < b for a, b in pairwise(rates)) and growth[-1] > RUNAWAY:
         says = "the norm of z grows faster than exponentially"
         return _above("log10_growth", "z", growth[-1], RUNAWAY, says)
-    expected = math.log10(norms[-1]) + sum(growth) / GROWING * (i + 1)
+    expected = foretold_norm(readings, i) or MISSING
     return _above("log10_norm", "z", expected, OVERFLOW, "the norm of z grows exponentially")
+
+
+def _gaps(readings: Sequence[Reading], i: int) -> list[int]:
+    """Return the numbers of steps between the last `GROWING` + 1 readings. They can differ widely."""
+    return [max(1, (b.step or 0) - (a.step or 0)) for a, b in pairwise(readings[i - GROWING : i + 1])]
+
+
+def foretold_norm(readings: Sequence[Reading], i: int) -> float | None:
+    """Predict log10 of the norm of z, if its recent growth continues for as many steps as so far."""
+    if i < GROWING:
+        return None
+    norms = [measure_of(r, "z", "norm") for r in readings[i - GROWING : i + 1]]
+    if not all(0 < norm < math.inf for norm in norms):
+        return None
+    recent = sum(_gaps(readings, i))
+    so_far = (readings[i].step or 0) - (readings[0].step or 0) + recent / GROWING
+    return math.log10(norms[-1]) + math.log10(norms[-1] / norms[0]) * so_far / recent
 
 
 def spread_of(readings: Sequence[Reading], i: int) -> list[Evidence]:
     """Return the std and the rank of z and p beside their thresholds, whether they are below them or not."""
     nodes = readings[i].nodes
     known: dict[str, dict[str, Any]] = {node: nodes[node] for node in ("z", "p") if node in nodes}
+    if not all({"std", "effective_rank"} <= measures.keys() for measures in known.values()):
+        return []  # no vector was finite, as in a step that a gradient scaler has skipped
     return judge(known, readings[i].loss or 0.0)[1]
 
 
@@ -317,12 +368,16 @@ def _fallen(readings: Sequence[Reading], i: int, node: str, measure: str) -> lis
 
 def _in_use(readings: Sequence[Reading], i: int) -> list[Evidence]:
     """Check held-out images for a collapse in evaluation mode, the mode in which an encoder is used."""
-    now = readings[i]
-    evaluated = now.nodes.get("z_eval", {})
-    if not now.final or (now.step or 0) < SETTLED or not {"std", "effective_rank"} <= evaluated.keys():
+    return [e for e in spread_in_use(readings[i]) if e.below and (readings[i].step or 0) >= USABLE]
+
+
+def spread_in_use(reading: Reading) -> list[Evidence]:
+    """Return the std and the rank of z in evaluation mode at the end of a run, which its summary shows."""
+    evaluated = reading.nodes.get("z_eval", {})
+    if not reading.final or not {"std", "effective_rank"} <= evaluated.keys():
         return []
     found = judge({"z": evaluated}, 0.0)[1]
-    return [replace(e, of="z_eval", says=f"in evaluation mode, {e.says}") for e in found if e.below]
+    return [replace(e, of="z_eval", says=f"in evaluation mode, {e.says}") for e in found]
 
 
 def _predictor_side(readings: Sequence[Reading], i: int) -> list[Evidence]:
@@ -346,7 +401,9 @@ def _falling(readings: Sequence[Reading], i: int) -> list[Evidence]:
         )
     if i < FALLEN_OVER:
         return []
-    before = measure_of(readings[i - FALLEN_OVER], "z", "std")
+    earlier, old = readings[i - FALLEN_OVER : i], (readings[i].step or 0) - FALLEN_STEPS
+    then = next((one for one in reversed(earlier) if (one.step or 0) <= old), earlier[0])
+    before = measure_of(then, "z", "std")
     says = "all z point in nearly the same direction, and become more alike"
     return _below("std", "z", now, min(CONE, FALLEN * before), says)
 
@@ -410,7 +467,7 @@ def mean_correlation(readings: Sequence[Reading], i: int) -> float | None:
     """Return the mean correlation of two views at the last readings. A single one varies by chance."""
     last = readings[max(0, i + 1 - UNRELATED_OVER) : i + 1]
     known = [r.scalars["view_correlation"] for r in last if "view_correlation" in r.scalars]
-    return sum(known) / len(known) if known else None
+    return max(sum(known) / len(known), known[-1] - BY_CHANCE) if known else None
 
 
 def _unrelated(readings: Sequence[Reading], i: int) -> list[Evidence]:
@@ -434,7 +491,8 @@ def _shrinking(readings: Sequence[Reading], i: int) -> list[Evidence]:
 def lost_directions(readings: Sequence[Reading], i: int, floor: float = FEW) -> list[Evidence]:
     """Check whether the rank of z is below ``floor``, and far below its first value."""
     first, now = (measure_of(readings[at], "z", "effective_rank") for at in (0, i))
-    threshold = min(RANK_LEFT * first, floor)
+    count = readings[i].nodes.get("z", {}).get("count", math.inf)  # a small last batch has a low rank
+    threshold = min(RANK_LEFT * first, floor, (count - 1) / 2)
     return _below("effective_rank", "z", now, threshold, "z has lost most of its directions")
 
 

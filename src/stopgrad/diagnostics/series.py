@@ -5,10 +5,10 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from stopgrad.diagnostics.diagnosis import Diagnosis, Evidence, Reading, Verdict, rank_limit
+from stopgrad.diagnostics.remedies import SETTLED
 from stopgrad.diagnostics.rules import (
-    GROWING,
-    SETTLED,
     both_modes,
+    foretold_norm,
     loss_spread,
     mean_correlation,
     measure_of,
@@ -71,7 +71,7 @@ def _says(readings: Sequence[Reading], item: Evidence) -> str:
 
 def _forbidden(item: Evidence, verdict: Verdict) -> tuple[float, bool | None]:
     """Return the threshold, and whether values below it are failures; see `Series`."""
-    if verdict == "healthy":
+    if verdict == "healthy" or item.measure in ("std", "effective_rank"):
         return item.threshold, True
     if verdict == "complete-collapse" and item.measure == "loss":
         return item.threshold, None
@@ -111,17 +111,6 @@ def _ratio(name: str) -> Callable[[Sequence[Reading], int], float | None]:
     return ratio
 
 
-def _foretold(readings: Sequence[Reading], i: int) -> float | None:
-    """Predict log10 of the norm of z, if its recent growth continues for as many readings as so far."""
-    if i < GROWING:
-        return None
-    norms = [measure_of(r, "z", "norm") for r in readings[i - GROWING : i + 1]]
-    if not all(0 < norm < math.inf for norm in norms):
-        return None
-    per_reading = math.log10(norms[-1] / norms[0]) / GROWING
-    return math.log10(norms[-1]) + per_reading * (i + 1)
-
-
 def _growth(readings: Sequence[Reading], i: int) -> float | None:
     """Return log10 of the factor by which the norm of z has grown since the last reading."""
     before, now = (measure_of(r, "z", "norm") for r in (readings[max(i - 1, 0)], readings[i]))
@@ -131,7 +120,7 @@ def _growth(readings: Sequence[Reading], i: int) -> float | None:
 DERIVED: dict[str, Callable[[Sequence[Reading], int], float | None]] = {
     "std_ratio": _ratio("std"),
     "effective_rank_ratio": _ratio("effective_rank"),
-    "log10_norm": _foretold,
+    "log10_norm": foretold_norm,
     "log10_growth": _growth,
     "loss_spread": loss_spread,
     "view_correlation": mean_correlation,

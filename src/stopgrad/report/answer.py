@@ -4,11 +4,11 @@ import json
 import math
 import re
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Literal, TypeGuard
 
 from stopgrad._utils.shell import quote, quote_path
-from stopgrad.diagnostics.diagnosis import NO_FAULT, Diagnosis
+from stopgrad.diagnostics.diagnosis import DISAGREE, NO_FAULT, Diagnosis
 from stopgrad.diagnostics.remedies import LOOK, OTHER_METHOD, as_flags
 from stopgrad.report import finetuned
 from stopgrad.report.cautions import cautions
@@ -23,7 +23,7 @@ MEANING = {
     "complete-collapse": "All images get nearly the same vector.",
     "dimensional-collapse": "The vectors of the images differ in only a few directions.",
     "predictor-collapse": "The predictor gives nearly the same output for all images.",
-    "diverged": "The loss keeps rising, or is no longer finite.",
+    "diverged": "The loss keeps rising, is far above its start, or is no longer finite.",
     "frozen-target": "The target network does not change.",
     "target-leak": "A gradient flows into the target, which must be a constant.",
     "identical-views": "Both views of each image are the same picture.",
@@ -42,6 +42,7 @@ MEANING = {
     "nothing-learned": "The latest weights are worse than those before training.",
     "colour-shortcut": "The colours of the images explain most of what the encoder has learned.",
     "too-few-images": "There are too few images to judge the encoder.",
+    "identical-images": "Your images are identical, or copies of a few. The training is not at fault.",
 }
 """What each verdict means, for the user."""
 OUTCOMES: dict[str, tuple[Tone, str]] = {
@@ -66,7 +67,7 @@ class Answer:
         tone: good news, bad news, or neither.
         verdict: in two or three words.
         headline: one sentence.
-        why: when a fault began, and its cause; empty if there is no fault.
+        why: when a fault began, its cause, and measures that disagree; may be empty.
         learned: how much was learned, or why this is unknown; may be empty.
     """
 
@@ -105,6 +106,22 @@ def answer(run: Run) -> Answer:
         )
     if not run.summary:
         return Answer("open", f"{NO_FAULT} so far", "The run is still training, or was stopped.", learned)
+    said = _without_fault(run, learned)
+    if _is_mixed(run) and run.summary.get("exported", "trained") == "trained":
+        said = Answer(
+            "open", NO_FAULT, "The encoder is better by one measure, and worse by another.", learned
+        )
+    return replace(said, why=_why(run.diagnosis))
+
+
+def _is_mixed(run: Run) -> bool:
+    """Whether the encoder has clearly gained by one measure, and clearly lost by another."""
+    evidence = () if run.diagnosis is None else run.diagnosis.evidence
+    return any(item.of == "h" and item.says.startswith(DISAGREE) for item in evidence)
+
+
+def _without_fault(run: Run, learned: str) -> Answer:
+    """Return how good the encoder of an ended run is, in which the doctor has found no fault."""
     compared, kept = comparison(run), run.summary.get("exported") == "start"
     if compared is not None and compared.outcome and (compared.outcome == "worse" or not kept):
         tone, headline = OUTCOMES[compared.outcome]
@@ -161,7 +178,8 @@ def _commands(run: Run) -> list[Step]:
     if run.facts.get("blank") and run.summary:
         return [Step(f"First {LOOK.change}."), *(_using(run, folder) if run.summary.get("exported") else ())]
     if run.adapted:
-        return list(_after_adapting(run, folder))
+        is_copied = run.diagnosis is not None and run.diagnosis.verdict == "identical-images"
+        return list(_remedies(run, folder, "") if is_copied else _after_adapting(run, folder))
     again = f"stopgrad pretrain --config {quote_path(folder, 'config.yaml')}"
     if run.diagnosis is not None and run.diagnosis.verdict != "healthy":
         usable = _using(run, folder) if run.summary.get("exported") in ("start", "best") else ()
@@ -220,7 +238,9 @@ def _part(summary: Mapping[str, Any], name: str) -> Mapping[str, Any]:
 
 def _why(found: Diagnosis) -> str:
     since = "" if found.first_bad_step is None else f"This began at step {found.first_bad_step:,}. "
-    return (since + (f"Cause: {found.cause}." if found.cause else "")).strip()
+    cause = f"Cause: {found.cause}. " if found.cause else ""
+    doubts = [f"T{item.says[1:]}." for item in found.evidence if item.says.startswith(DISAGREE)]
+    return (since + cause + " ".join(doubts)).strip()
 
 
 def _learned(run: Run) -> str:
@@ -335,7 +355,7 @@ def _gained(run: Run) -> str:
 
 def _probe_fall(run: Run) -> str:
     """Describe a clear fall of the exported encoder's linear probe; empty if there is none."""
-    changes = [] if run.summary.get("exported") == "best" else run.changes_with(run.summary)
+    changes = [] if run.summary.get("exported") == "best" or _is_mixed(run) else run.changes_with(run.summary)
     return "".join(
         f"During the training, {one}." for one in changes if one.measure == "linear_probe" and one.fell
     )

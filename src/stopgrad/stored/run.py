@@ -15,9 +15,9 @@ from numpy.typing import NDArray
 from stopgrad._utils.files import JsonObject, json_lines
 from stopgrad._utils.paths import local_input
 from stopgrad._utils.shell import quote
-from stopgrad.diagnostics.before_after import Change, changes_on_test, changes_on_validation, clear_losses
+from stopgrad.diagnostics.before_after import Change, changes_on_test, changes_on_validation, with_changes
 from stopgrad.diagnostics.diagnosis import COLLAPSES, Diagnosis, Reading
-from stopgrad.diagnostics.doctor import examine, failure
+from stopgrad.diagnostics.doctor import examine
 from stopgrad.diagnostics.remedies import SUSPECTED
 from stopgrad.diagnostics.rules import SETTLED_AFTER
 from stopgrad.diagnostics.series import Series, evidence_series
@@ -327,10 +327,10 @@ class Run:
         found = self.examined(readings)
         if self._stopped_for is not None and found.verdict not in (*COLLAPSES, "diverged"):
             return replace(self._stopped_for, measures=found.measures)
-        if found.verdict == "healthy" and (losses := clear_losses(self.changes_with(summary))):
-            found = failure("nothing-learned", losses, readings, self.facts)
-            return replace(found, fixes=()) if self.adapted else found
-        return found
+        if found.verdict not in ("healthy", "nothing-learned"):
+            return found
+        found = with_changes(found, self.changes_with(summary), readings, self.facts)
+        return replace(found, fixes=()) if self.adapted else found
 
     def changes_with(self, summary: JsonObject) -> list[Change]:
         """Compare the last weights of an ended run with the first: on test images if both were.
@@ -366,11 +366,11 @@ class Run:
             return examine(readings, self.facts)
         if self.facts.get("blank"):
             return replace(examine(readings, {"blank": True}), first_bad_step=None)
-        found = examine(readings, {"few_images": self.facts.get("few_images")})
+        found = examine(readings, {name: self.facts.get(name) for name in ("few_images", "copies")})
         cause = f"{SUSPECTED} that there are very few test images, or that they differ in only a few ways"
         return (
             found
-            if found.verdict in ("healthy", "too-few-images")
+            if found.verdict in ("healthy", "too-few-images", "identical-images")
             else replace(found, first_bad_step=None, cause=cause, fixes=())
         )
 
