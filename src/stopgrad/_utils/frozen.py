@@ -1,8 +1,11 @@
 """The base of every settings object: immutable, and strict about names and types."""
 
+from collections.abc import Mapping
 from typing import Any, Self
 
 from pydantic import BaseModel, ConfigDict
+
+from stopgrad.errors import UsageError
 
 
 class Frozen(BaseModel):
@@ -26,6 +29,24 @@ class Frozen(BaseModel):
             pydantic.ValidationError: for an unknown field or a value outside its range.
         """
         return type(self).model_validate({**dict(self), **changes})
+
+
+def refuse_subclasses(value: Any, path: str = "") -> None:
+    """Raise a `UsageError` if nested settings hold a user's subclass of a settings class.
+
+    A run stores only the values of its settings, so it would be resumed and reported with our class instead.
+    """
+    if isinstance(value, Frozen):
+        ours = next(kind for kind in type(value).__mro__ if kind.__module__.startswith("stopgrad."))
+        if ours is not type(value):
+            raise UsageError(
+                f"{path}: {type(value).__name__} is your subclass of {ours.__name__}, which a run can "
+                "neither record nor resume; give stopgrad's own settings, or train it in your own loop"
+            )
+        value = dict(value)
+    if isinstance(value, Mapping | list | tuple):
+        for name, inner in value.items() if isinstance(value, Mapping) else enumerate(value):
+            refuse_subclasses(inner, f"{path}.{name}".lstrip("."))
 
 
 def named(value: Any) -> Any:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 from torch import nn
 
 from stopgrad._utils.caller import state_kept
+from stopgrad._utils.frozen import refuse_subclasses
 from stopgrad._utils.paths import names_checked
 from stopgrad._utils.progress import display, warn
 from stopgrad.config import flags
@@ -143,6 +144,7 @@ def data_changes(data: Data, **defaults: Any) -> dict[str, Any]:
 
 def changes_of(named: dict[str, Any], settings: Mapping[str, Any]) -> dict[str, Any]:
     """Return the nested settings of a function's arguments: those with a short name, and all others."""
+    refuse_subclasses(settings)
     whole = {"data": named.pop("data")} if isinstance(named["data"], Mapping) else {}
     changes = merge(merge(whole, flags.settings_of(named)), settings)
     if isinstance(data := changes.get("data"), Mapping) and isinstance(data.get("name"), str | Path):
