@@ -59,6 +59,15 @@ class MonitorCallback(_callback()):  # type: ignore[misc]
         }
         self._seen = 0
 
+    def state_dict(self) -> dict[str, Any]:
+        """Return the monitor's state, which Lightning saves in its checkpoints."""
+        return self.monitor.state_dict()
+
+    def load_state_dict(self, state_dict: dict[str, Any]) -> None:
+        """Continue the readings of a resumed fit."""
+        self.monitor.load_state_dict(state_dict)
+        self._seen = len(self.monitor.readings)
+
     def on_fit_start(self, trainer: Any, pl_module: Any) -> None:
         """Attach the monitor."""
         self.monitor.attach(pl_module, **self._names)

@@ -9,6 +9,7 @@ from monitored_net import NAMES, fresh, step_on, views
 from pytorch_lightning import LightningModule, Trainer
 from torch.utils.data import DataLoader
 
+import stopgrad as sg
 from stopgrad.diagnostics.monitor import Monitor
 from stopgrad.lightning import MonitorCallback
 
@@ -55,6 +56,50 @@ def test_lightning_in_half_precision_with_accumulation():
     assert len(whole.readings) == 2
     assert_same_in_half(half.readings, whole.readings)
     assert all(-1 <= reading.loss <= 1 for reading in whole.readings)
+
+
+class Computed(LightningModule):
+    def __init__(self):
+        super().__init__()
+        self.online = torch.nn.Linear(8, 8)
+        self.predictor, self.target = sg.DirectPred(8), sg.EmaTarget(self.online, tau=0.999)
+
+    def training_step(self, batch, index):
+        self.z = [self.online(x) for x in batch]
+        return sg.isoloss(self.z, [self.predictor(z) for z in self.z], [self.target(x) for x in batch])
+
+    def on_train_batch_end(self, *given):
+        self.predictor.after_step(self.z)
+        self.target.update(self.online)
+
+    def configure_optimizers(self):
+        return torch.optim.SGD(self.online.parameters(), lr=0.5)
+
+
+def fit_computed(steps, resumed=None, **changes):
+    torch.manual_seed(0)
+    module, x = Computed(), torch.randn(32, 8)
+    callback = MonitorCallback("online", "predictor", monitor=Monitor(every=1))
+    trainer = Trainer(
+        max_epochs=steps, callbacks=[callback], logger=False, enable_checkpointing=False, accelerator="cpu",
+        enable_progress_bar=False, enable_model_summary=False, **changes,
+    )  # fmt: skip
+    batches = DataLoader([(x, x + 0.3 * torch.randn(32, 8))], batch_size=None)
+    trainer.fit(module, batches, ckpt_path=resumed)
+    return trainer, module, callback.monitor
+
+
+def test_a_module_in_true_bfloat16_learns_like_one_in_float32():
+    (_, whole, _), (_, half, monitor) = (fit_computed(6, precision=p) for p in ("32-true", "bf16-true"))
+    assert half.online.weight.dtype == torch.bfloat16
+    torch.testing.assert_close(half.predictor.correlation, whole.predictor.correlation, atol=0.02, rtol=0)
+    assert monitor.verdict().verdict == "healthy"
+
+
+def test_a_resumed_fit_continues_its_readings(tmp_path):
+    fit_computed(2)[0].save_checkpoint(tmp_path / "two.ckpt")
+    resumed, unbroken = fit_computed(4, tmp_path / "two.ckpt")[2], fit_computed(4)[2]
+    assert [(r.step, r.loss) for r in resumed.readings] == [(r.step, r.loss) for r in unbroken.readings]
 
 
 def test_a_compiled_lightning_module():

@@ -129,7 +129,7 @@ def test_without_targets_it_says_what_it_needs():
         predictor.after_step(z[:1], t[:1])
 
 
-def test_nan_makes_nan_and_no_error():
+def test_a_correlation_that_overflows_makes_nan_and_no_error():
     z, t = views()
-    z[0, 0, 0] = torch.nan
+    z[0, 0, 0] = 1e200
     assert solve(z, t).isnan().any()

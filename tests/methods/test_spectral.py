@@ -192,10 +192,10 @@ def test_dead_projections_leave_a_finite_predictor(solver):
 
 
 @pytest.mark.parametrize("solver", ["eigh", "products"])
-def test_nan_makes_nan_and_no_error(solver):
+def test_a_correlation_that_overflows_makes_nan_and_no_error(solver):
     """The trainer's check of the loss is to say what went wrong."""
     z = projections(0)
-    z[3, 2] = math.nan
+    z[3, 2] = 1e200
     assert weight_after(z, solver=solver).isnan().all()
 
 

@@ -28,7 +28,7 @@ def diagnose(
         Path,
         typer.Argument(
             metavar="PATH",
-            help="File of vectors, run folder, checkpoint, or a folder with vector files or runs.",
+            help="File of vectors or of a monitor's readings, run folder, checkpoint, or a folder of these.",
         ),
     ],
     key: Annotated[str | None, typer.Option(help="Array or column to read, if the file has several.")] = None,
@@ -122,6 +122,8 @@ def _source_lines(source: dict[str, Any]) -> list[str]:
         state = "ended" if source["ended"] else "still running, or was stopped"
         lines.append(f"run         {source['method']}, {source['readings']} readings, {state}")
         return lines
+    if source["kind"] == "readings":
+        return [*lines, f"monitor     {source['readings']} readings, up to step {source['last_step']}"]
     if source["kind"] == "checkpoint":
         where = f"under '{source['prefix']}'" if source["prefix"] else "at the top level"
         lines.append(

@@ -7,7 +7,6 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from statistics import fmean
 from typing import Any
-from weakref import WeakMethod
 
 import torch
 from torch import Tensor, nn
@@ -15,6 +14,7 @@ from torch.nn import functional
 from torch.optim.optimizer import register_optimizer_step_post_hook, register_optimizer_step_pre_hook
 
 from stopgrad._utils.ranks import of_ranks
+from stopgrad.diagnostics.hooks import Hook, while_in_use
 from stopgrad.diagnostics.spread import unit
 from stopgrad.diagnostics.submodules import inside, mode, submodule
 from stopgrad.diagnostics.targets import Targets
@@ -124,20 +124,19 @@ class Attached:
         slow = {id(w) for w in self.targets.named}
         self._weights = {id(w) for w in model.parameters()} - slow
         self._clear()
-        unseen = torch.compiler.disable  # a compiled graph would keep the old value of `due`
         self._hooks = [
-            self.projector.register_forward_hook(unseen(self._projected)),
-            inside(model).register_forward_hook(unseen(self._returned)),
-            register_optimizer_step_pre_hook(unseen(_while_in_use(self._steps))),
-            register_optimizer_step_post_hook(unseen(_while_in_use(self._stepped))),
+            self.projector.register_forward_hook(Hook(self._projected)),
+            inside(model).register_forward_hook(Hook(self._returned)),
+            register_optimizer_step_pre_hook(while_in_use(self._steps)),
+            register_optimizer_step_post_hook(while_in_use(self._stepped)),
         ]
         if self.predictor is not None:
             self._hooks += [
-                self.predictor.register_forward_pre_hook(unseen(self._entered)),
-                self.predictor.register_forward_hook(unseen(self._predicted)),
+                self.predictor.register_forward_pre_hook(Hook(self._entered)),
+                self.predictor.register_forward_hook(Hook(self._predicted)),
             ]
         if self.encoder is not None:
-            self._hooks.append(self.encoder.register_forward_pre_hook(unseen(self._seen)))
+            self._hooks.append(self.encoder.register_forward_pre_hook(Hook(self._seen)))
         torch.compiler.reset()  # code that was compiled before ignores the hooks
 
     @property
@@ -331,20 +330,6 @@ class Attached:
                 return None
             z = self.projector(h.flatten(1))
         return z if isinstance(z, Tensor) else None
-
-
-def _while_in_use(method: Callable[..., None]) -> Callable[..., None]:
-    """Return a function that calls a method, but does not keep its object alive, and then does nothing.
-
-    Hooks for all optimisers last as long as the process. They would also keep the model in memory.
-    """
-    known = WeakMethod(method)
-
-    def call(*given: Any) -> None:
-        if (own := known()) is not None:
-            own(*given)
-
-    return call
 
 
 def loss_of(output: Any) -> Tensor | None:

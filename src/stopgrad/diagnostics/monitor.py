@@ -8,6 +8,7 @@ import os
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, replace
+from numbers import Real
 from pathlib import Path
 from statistics import fmean, median
 from typing import Any, Self
@@ -16,11 +17,12 @@ import torch
 import torch.distributed as dist
 from torch import Tensor, nn
 
-from stopgrad._utils.files import to_json
 from stopgrad._utils.ranks import of_ranks, world_size
+from stopgrad._utils.uncompiled import uncompiled
 from stopgrad.diagnostics.attached import Attached
 from stopgrad.diagnostics.diagnosis import Diagnosis, Reading
 from stopgrad.diagnostics.doctor import examine
+from stopgrad.diagnostics.readings_file import as_line
 from stopgrad.diagnostics.remedies import throws
 from stopgrad.diagnostics.rules import IDENTICAL, lost_directions
 from stopgrad.diagnostics.spread import alignment, pixel_correlation, view_correlation, view_noise
@@ -42,13 +44,13 @@ class Monitor:
 
     Call `step` in the training loop. Or call `attach` once before the loop, and leave the loop as it is. With
     torch.distributed, every rank must do so. The rows of all ranks are measured together, and rank 0 writes
-    the readings.
+    the readings. A copy of a monitor, or one that is loaded with its model, is not attached.
 
     Args:
         every: number of steps from one reading to the next. By default, it is chosen to stay within
             ``budget``.
         budget: share of the training time that the monitor may take, in (0, 1). Not used with ``every``.
-        out: file to write the readings to, one JSON object per line.
+        out: file to write the readings to, one JSON object per line. `stopgrad.diagnose` reads it.
         writer: a TensorBoard ``SummaryWriter``, or another object with its method ``add_scalar``.
         facts: what is known about the method, see `examine`. This explains the cause of a failure.
 
@@ -69,10 +71,14 @@ class Monitor:
         writer: Any = None,
         facts: Mapping[str, Any] | None = None,
     ) -> None:
-        if every is not None and every < 1:
-            raise ValueError(f"every: {every} must be at least 1")
-        if not 0 < budget < 1:
-            raise ValueError(f"budget: {budget:g} must be in (0, 1)")
+        if every is not None and not (isinstance(every, int | Real) and every >= 1 and every % 1 == 0):
+            raise ValueError(f"every: {every!r:.40} must be at least 1, and a whole number of steps")
+        if not (isinstance(budget, float | Real) and 0 < budget < 1):
+            raise ValueError(f"budget: {budget!r:.40} must be in (0, 1)")
+        if out is not None and Path(out).is_dir():
+            raise ValueError(f"out: {out} is a folder; name a file, such as readings.jsonl")
+        if writer is not None and not hasattr(writer, "add_scalar"):
+            raise ValueError(f"writer: {type(writer).__name__} has no add_scalar; pass a SummaryWriter")
         self.every, self.budget, self.facts = every, budget, dict(facts or {})
         self.readings: list[Reading] = []
         self._out = None if out is None else Path(out)
@@ -85,11 +91,15 @@ class Monitor:
         self._attached: Attached | None = None
         self._found: dict[str, Any] = {}  # facts that the hooks have found
 
+    def __getstate__(self) -> dict[str, Any]:
+        return {**vars(self), "_attached": None, "_began": None, "_last_line": None}
+
     @property
     def due(self) -> bool:
         """Whether the coming step will be read. If not, `step` needs no values that only the monitor uses."""
         return self._step >= self._due
 
+    @uncompiled
     def step(
         self,
         z1: Tensor,
@@ -129,7 +139,11 @@ class Monitor:
             at: number of this step, if the method is not called at every step.
 
         Returns:
-            The reading, or None if this step is not read.
+            The reading, or None if this step is not read. A batch of one image is not, since it has no
+            spread; the next one is read in its place.
+
+        Raises:
+            ValueError: if the vectors of a step that is read are not tensors, or differ in their shapes.
         """
         self._clock()
         if at is not None:
@@ -139,6 +153,10 @@ class Monitor:
             return None
         began = time.perf_counter()
         nodes = {"z": (z1, z2), "p": (p1, p2), "t": (t1, t2)}
+        _check(nodes, loss)
+        if not _has_spread(z1):
+            self._step += 1
+            return None
         found = {} if online is None else self._movement(online, target)
         if lr is not None:
             found["lr"] = float(lr)
@@ -155,10 +173,10 @@ class Monitor:
         if not self.readings:
             raise ValueError(
                 "verdict: at least one reading is needed; an attached monitor has one after a forward pass "
-                "through the projector, a backward pass, and a step of the model's optimiser"
+                "of two or more images through the projector, a backward pass, and a step of the model's "
+                "optimiser"
             )
-        inferred = {"predictor": "identity"} if _lacks_predictor(self.readings) else {}
-        found = examine(self.readings, {**self._found, **inferred, **self.facts})
+        found = examine_loop(self.readings, {**self._found, **self.facts})
         return replace(found, unjudged=(*self._unread_end(), *unjudged(self.readings, self._found)))
 
     def _unread_end(self) -> list[str]:
@@ -178,14 +196,17 @@ class Monitor:
         ``monitor.readings`` after loading.
         """
         kept = [asdict(reading) for reading in self.readings] if readings else []
-        return {"readings": kept, "step": self._step, "due": self._due, "first": self._first}
+        state = {"readings": kept, "step": self._step, "due": self._due, "first": self._first}
+        return {**state, "found": dict(self._found)} if self._found else state
 
     def load_state_dict(self, content: Mapping[str, Any]) -> None:
         """Restore a state from `state_dict`."""
         self.readings = [Reading(**reading) for reading in content["readings"]]
         self._step, self._due = content["step"], content["due"]
-        self._first = content.get("first")  # older checkpoints have none
+        first = content.get("first")  # older checkpoints have none
+        self._first, self._found = None if first is None else first.cpu(), dict(content.get("found", {}))
 
+    @uncompiled
     def remember_loss(self, loss: Tensor | float | None) -> Reading | None:
         """Report the loss of the last step, because hooks cannot see it in every loop.
 
@@ -285,6 +306,9 @@ class Monitor:
         if not (self.due and seen.saw_views):
             self._step += not self.due
             return
+        if (z := seen.nodes()["z"][0]) is not None and not _has_spread(z):
+            self._step += 1
+            return
         began = time.perf_counter()
         sample = seen.targets.matrices.sample()
         moved = seen.targets.matrices.moved(self._since(sample), sample)
@@ -321,7 +345,7 @@ class Monitor:
         with torch.no_grad():
             rows = {name: [_rows(x) for x in pair if x is not None] for name, pair in nodes.items()}
             measures = {name: _measures(views) for name, views in rows.items() if views}
-            if z_eval is not None:
+            if z_eval is not None and _has_spread(z_eval):
                 measures["z_eval"] = _measures([_rows(z_eval)])
             z = rows["z"]
             if len(z) == 2:
@@ -355,11 +379,10 @@ class Monitor:
         return self._first
 
     def _append(self, out: Path, reading: Reading) -> None:
-        row = {"step": reading.step, "loss": reading.loss, **reading.nodes, **reading.scalars}
         out.parent.mkdir(parents=True, exist_ok=True)
         with out.open("ab") as file:
             self._last_line = file.tell()
-            file.write(f"{to_json(row)}\n".encode())
+            file.write(as_line(reading, {**self._found, **self.facts}).encode())
 
     def _write(self, reading: Reading) -> None:
         if self._out is not None:
@@ -370,6 +393,36 @@ class Monitor:
                     self._writer.add_scalar(f"monitor/{node}/{name}", value, reading.step)
             for name, value in reading.scalars.items():
                 self._writer.add_scalar(f"monitor/{name}", value, reading.step)
+
+
+def examine_loop(readings: Sequence[Reading], facts: Mapping[str, Any]) -> Diagnosis:
+    """Return the diagnosis of a user's loop. Unless the user has named its predictor, the readings tell."""
+    is_open = facts.get("predictor", "named") == "named"
+    inferred = {"predictor": "identity"} if is_open and _lacks_predictor(readings) else {}
+    return examine(readings, {**facts, **inferred})
+
+
+def _check(nodes: Mapping[str, tuple[Tensor | None, Tensor | None]], loss: Tensor | float | None) -> None:
+    """Refuse the arguments of `Monitor.step` unless they are the vectors of one batch."""
+    given = {f"{name}{view}": x for name, pair in nodes.items() for view, x in enumerate(pair, start=1)}
+    shapes = {}
+    for name, x in given.items():
+        if isinstance(x, Tensor) and x.ndim > 1:
+            shapes[name] = tuple(x.flatten(1).shape)
+        elif x is not None or name == "z1":
+            found = tuple(x.shape) if isinstance(x, Tensor) else type(x).__name__
+            raise ValueError(f"monitor.step: {name} is the tensor (B, D) of one view, got {found}")
+    for name, pair in nodes.items():
+        if len({shapes.get(f"{name}{view}") for view in (1, 2) if pair[view - 1] is not None}) > 1:
+            both = " and ".join(str(shapes[f"{name}{view}"]) for view in (1, 2))
+            raise ValueError(f"monitor.step: {name}1 and {name}2 are two views of one batch, got {both}")
+    if isinstance(loss, Tensor) and loss.numel() != 1:
+        raise ValueError(f"monitor.step: loss is one number, got a tensor {tuple(loss.shape)}")
+
+
+def _has_spread(x: Tensor) -> bool:
+    """Whether all ranks together have two or more rows. A single one would look like a collapse."""
+    return sum(of_ranks(float(len(x)))) > 1
 
 
 def _lacks_predictor(readings: Sequence[Reading]) -> bool:

@@ -17,6 +17,8 @@ from torch import Tensor, nn
 from torch.optim import Optimizer
 from torch.utils.hooks import RemovableHandle
 
+from stopgrad.diagnostics.hooks import Hook
+
 SAMPLED = 64
 # Least correlation of a weight with its copy, and how many numbers make it impossible by chance
 ALIKE, ENOUGH = 0.9, 32
@@ -229,7 +231,8 @@ class Targets:
         for module in self._model.modules():
             other = list(module.parameters())
             if own and [w.shape for w in own] == [w.shape for w in other] and _apart(own, other):
-                found += zip(self.matrices.places(own), self.matrices.places(other), strict=True)
+                # a module that was added after the monitor was attached has no places
+                found += zip(self.matrices.places(own), self.matrices.places(other), strict=False)
         return found
 
     def _watch(self, places: Iterable[int]) -> None:
@@ -238,8 +241,7 @@ class Targets:
         for module in self._model.modules():
             own = {ids[id(w)] for w in module.parameters(recurse=False) if id(w) in ids}
             if own:
-                noted = torch.compiler.disable(partial(self._runs, own))
-                self._hooks.append(module.register_forward_hook(noted))
+                self._hooks.append(module.register_forward_hook(Hook(partial(self._runs, own))))
 
     def _runs(self, places: set[int], module: nn.Module, inputs: Any, output: Any) -> None:
         self._ran |= places

@@ -12,18 +12,35 @@ For more than two views, pass one list for each letter: ``byol_loss(p, t)`` with
 loss is then the mean over all pairs of different views.
 """
 
+import math
 from collections.abc import Sequence
+from itertools import product
+from numbers import Real
+from typing import Any
 
+import torch
 from torch import Tensor
 
+from stopgrad._utils.ranks import all_gather_with_grad
+from stopgrad._utils.uncompiled import uncompiled
 from stopgrad.errors import UsageError
-from stopgrad.methods.distances import Distance, SigReg
+from stopgrad.methods.distances import DISTANCES, Distance, SigReg
+from stopgrad.methods.distances.sigreg import random_directions
 from stopgrad.methods.gradient import Decomposed, StraightThrough
 from stopgrad.methods.method import Method
-from stopgrad.methods.pairing import Pair, raft_pairs
+from stopgrad.methods.pairing import raft_pairs
 
 PerView = Sequence[Tensor]
 """One tensor (B, D) for each view."""
+
+# All settings are made here, because torch.compile cannot follow their validation.
+_DISTANCES = {name: kind.model_validate({}) for name, kind in DISTANCES.items()}
+_BYOL, _ISOLOSS, _SIGREG = Method(), Method(gradient=StraightThrough()), SigReg()
+_RAFT = [Method(pairing=(pair.but(weight=1),), distance="squared-l2") for pair in raft_pairs(1, 1)]
+_DECOMPOSED = {
+    (center, residual): Method(gradient=Decomposed(center=center, residual=residual))
+    for center, residual in product((False, True), repeat=2)
+}
 
 
 def byol_loss(
@@ -60,7 +77,7 @@ def byol_loss(
         -1.0
     """
     p, t = _nodes("byol_loss", "pt", p1, p2, t1, t2)
-    return Method(distance=distance).loss(p, p, t)
+    return _BYOL.loss(p, p, t, distance=_distance(distance))
 
 
 def isoloss(
@@ -109,7 +126,7 @@ def isoloss(
         raise UsageError("isoloss: give both targets t1 and t2, or neither")
     has_targets = (t1 if isinstance(z1, Tensor) else p1) is not None
     z, p, *t = _nodes("isoloss", "zpt" if has_targets else "zp", z1, z2, p1, p2, t1, t2)
-    return Method(gradient=StraightThrough(), distance=distance).loss(z, p, t[0] if t else z)
+    return _ISOLOSS.loss(z, p, t[0] if t else z, distance=_distance(distance))
 
 
 def raft_loss(
@@ -147,7 +164,8 @@ def raft_loss(
         -2.0
     """
     p, t = _nodes("raft_loss", "pt", p1, p2, t1, t2)
-    return Method(pairing=raft_pairs(a, b), distance="squared-l2").loss(p, p, t)
+    _check_weights("raft_loss", a, b)
+    return _align_and_cross(p, t, a, -b)
 
 
 def byol_prime_loss(
@@ -180,7 +198,8 @@ def byol_prime_loss(
         1.0
     """
     p, t = _nodes("byol_prime_loss", "pt", p1, p2, t1, t2)
-    return Method(pairing=raft_pairs(a, -b), distance="squared-l2").loss(p, p, t)
+    _check_weights("byol_prime_loss", a, b)
+    return _align_and_cross(p, t, a, b)
 
 
 def decomposed_loss(
@@ -221,7 +240,9 @@ def decomposed_loss(
         -1.0
     """
     p, t = _nodes("decomposed_loss", "pt", p1, p2, t1, t2)
-    return Method(gradient=Decomposed(center=center, residual=residual)).loss(p, p, t)
+    if center not in (False, True) or residual not in (False, True):
+        raise UsageError(f"decomposed_loss: center and residual are True or False, got {center}, {residual}")
+    return _DECOMPOSED[bool(center), bool(residual)].loss(p, p, t)
 
 
 def sigreg_loss(z: PerView, step: int, weight: float = 0.05, directions: int = 256) -> Tensor:
@@ -254,8 +275,41 @@ def sigreg_loss(z: PerView, step: int, weight: float = 0.05, directions: int = 2
     if isinstance(z, Tensor):
         raise UsageError("sigreg_loss: give a list of the views' projections, sigreg_loss([z1, z2], step)")
     (z,) = _nodes("sigreg_loss", "z", z)
-    distance = SigReg(weight=weight, directions=directions, seed=step)
-    return Method(pairing=(Pair(query="z1", key="z2", weight=1),), distance=distance).loss(z, z, z)
+    is_plain = isinstance(step, int) and isinstance(directions, int) and isinstance(weight, int | float)
+    if not (is_plain and torch.compiler.is_compiling() and step >= 0 and directions > 0 and 0 <= weight <= 1):
+        step, weight, directions = _sigreg_numbers(step, weight, directions)
+    views = torch.stack([all_gather_with_grad(view) for view in z])
+    return _SIGREG.along(random_directions(step, directions, views.shape[-1]), views, views, weight)
+
+
+@uncompiled
+def _sigreg_numbers(step: Any, weight: Any, directions: Any) -> tuple[int, float, int]:
+    valid = SigReg(weight=weight, directions=directions, seed=step)
+    return valid.seed, valid.weight, valid.directions
+
+
+def _distance(given: Distance | str) -> Distance:
+    if isinstance(given, Distance):
+        return given
+    return _DISTANCES[given] if isinstance(given, str) and given in _DISTANCES else _validated(given)
+
+
+@uncompiled
+def _validated(distance: Any) -> Distance:
+    return Method(distance=distance).distance
+
+
+def _align_and_cross(p: PerView, t: PerView, a: float, b: float) -> Tensor:
+    """Return a L_align + b L_cross. The weights may change in each step without a new compilation."""
+    terms = zip((a, b / 2, b / 2), _RAFT, strict=True)
+    return torch.stack([weight * term.loss(p, p, t) for weight, term in terms]).sum()
+
+
+def _check_weights(name: str, a: Any, b: Any) -> None:
+    for x in (a, b):
+        is_number: bool = isinstance(x, Real)
+        if not (x.ndim == 0 if isinstance(x, Tensor) else is_number and -math.inf < x < math.inf):
+            raise UsageError(f"{name}: the weights a and b are finite numbers, got {x!r:.40}")
 
 
 def _nodes(name: str, letters: str, *given: Tensor | PerView | None) -> Sequence[PerView]:
@@ -271,9 +325,12 @@ def _nodes(name: str, letters: str, *given: Tensor | PerView | None) -> Sequence
             f"{name}: give the tensors {two}, or for {', '.join(letters)} a list each with the same two or "
             "more views"
         )
-    shapes = {tuple(x.shape) for views in nodes for x in views}
-    if len(shapes) > 1 or nodes[0][0].ndim != 2:
-        raise UsageError(
-            f"{name}: every tensor is (B, D), all of one shape, got {' and '.join(map(str, sorted(shapes)))}"
-        )
+    every = [x for views in nodes for x in views]
+    for x in every:
+        if not (isinstance(x, Tensor) and x.is_floating_point()):
+            kind = x.dtype if isinstance(x, Tensor) else type(x).__name__
+            raise UsageError(f"{name}: every view is a tensor of floating-point numbers, got {kind}")
+    if any(x.shape != every[0].shape for x in every) or every[0].ndim != 2 or not every[0].numel():
+        shapes = " and ".join(map(str, sorted({tuple(x.shape) for x in every})))
+        raise UsageError(f"{name}: every tensor is (B, D), all of one shape and not empty, got {shapes}")
     return nodes

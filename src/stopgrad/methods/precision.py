@@ -1,18 +1,35 @@
 """Where half precision is not enough, how many threads work, and linear algebra on small matrices."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
-from typing import Literal
+from typing import Literal, Self
 
 import torch
-from torch import Tensor
+from torch import Tensor, nn
 
 from stopgrad.diagnostics.spread import decomposable
+
+
+def is_half(x: Tensor) -> bool:
+    """Whether ``x`` holds floating-point numbers that are less precise than float32."""
+    return x.is_floating_point() and x.dtype.itemsize < 4
 
 
 def at_least_float32(x: Tensor) -> Tensor:
     """Return ``x``, converted to float32 if it is less precise."""
     return x.float() if x.dtype.itemsize < 4 else x
+
+
+class AtLeastFloat32(nn.Module):
+    """A module whose tensors stay in float32 when the model around it is cast to half precision."""
+
+    def _apply(self, fn: Callable[[Tensor], Tensor], recurse: bool = True) -> Self:
+        def kept(x: Tensor) -> Tensor:
+            cast = fn(x)
+            return at_least_float32(x.to(cast.device)) if is_half(cast) else cast
+
+        super()._apply(kept, recurse)
+        return self
 
 
 @contextmanager

@@ -7,17 +7,20 @@ images of view v, z_v (B, D) their online projections g(f(x_v)), t_v (B, D) thei
 """
 
 import copy
+import inspect
 import math
 from collections.abc import Iterable, Sequence
-from typing import Literal, Self
+from numbers import Real
+from typing import Any, Literal, Self, get_args
 
 import torch
 from torch import Tensor, nn
 
 from stopgrad._utils.devices import send
 from stopgrad._utils.ranks import all_gather_with_grad, joint_means
-from stopgrad.errors import UsageError
+from stopgrad.errors import UsageError, unknown
 from stopgrad.methods.distances.pairwise import cosine
+from stopgrad.methods.precision import AtLeastFloat32, at_least_float32, is_half
 
 Schedule = Literal["constant", "cosine"]
 Init = Literal["copy", "independent", "zero"]
@@ -60,11 +63,11 @@ class TargetModule(nn.Module):
         """
 
 
-class Centre(nn.Module):
+class Centre(AtLeastFloat32):
     """A running mean c of the target's outputs, which is subtracted from them.
 
     c <- m c + (1 - m) mean over views, batch and ranks, from c = 0. Source: Caron et al. 2021 (DINO),
-    Eq. 4. In mixed precision it stays float32.
+    Eq. 4. It stays float32 in half precision, and ignores outputs that are not finite.
 
     Args:
         dim: D, width of the outputs.
@@ -83,7 +86,7 @@ class Centre(nn.Module):
     def __init__(self, dim: int, momentum: float = 0.9):
         super().__init__()
         self.momentum = momentum
-        self.register_buffer("mean", torch.zeros(dim))
+        self.register_buffer("mean", at_least_float32(torch.zeros(dim)))
 
     def forward(self, x: Tensor) -> Tensor:
         """x - c, (B, D)."""
@@ -99,7 +102,8 @@ class Centre(nn.Module):
             centred: outputs of `forward` with the current c, one tensor (B, D) per view.
         """
         rows = torch.cat([t.to(self.mean.dtype) for t in centred])
-        self.mean += (1 - self.momentum) * joint_means({"mean": rows.sum(dim=0)}, len(rows))["mean"]
+        mean = joint_means({"mean": rows.sum(dim=0)}, len(rows))["mean"]
+        self.mean += (1 - self.momentum) * mean.nan_to_num(0.0, 0.0, 0.0)
 
 
 class EmaTarget(TargetModule):
@@ -113,6 +117,9 @@ class EmaTarget(TargetModule):
     - ``copy``: copied from the followed network at each update.
     - ``average``: floating-point buffers are averaged like the parameters, others are copied.
 
+    An update is too small for half precision, which would round it away. So the average of such weights is
+    also kept in float32, and saved in the ``state_dict`` as ``exact``.
+
     Args:
         network: the network to follow; it is copied, not shared.
         tau: how much of the copy is kept at each update, in [0, 1].
@@ -124,7 +131,7 @@ class EmaTarget(TargetModule):
         centre: the running mean to subtract from the copy's outputs in `join`.
 
     Raises:
-        UsageError: if ``independent`` cannot draw new values for a parameter.
+        UsageError: for an argument that is not as above, or if ``independent`` cannot draw a parameter anew.
 
     Examples:
         >>> net = nn.Linear(2, 2)
@@ -135,6 +142,9 @@ class EmaTarget(TargetModule):
         >>> bool(torch.allclose(target.network.weight, before + 0.1))
         True
     """
+
+    _exact: Tensor | None = None
+    """The averages that the copy holds in half precision, as one vector in float32."""
 
     def __init__(
         self,
@@ -147,8 +157,16 @@ class EmaTarget(TargetModule):
         centre: Centre | None = None,
     ):
         super().__init__()
+        _check_module("EmaTarget", network)
+        _check_share("EmaTarget: tau", tau)
+        choices = (("schedule", schedule, Schedule), ("init", init, Init), ("buffers", buffers, Buffers))
+        for name, given, known in choices:
+            if given not in get_args(known):
+                raise unknown(f"EmaTarget: {name}", str(given), list(get_args(known)))
+        if not isinstance(centre, Centre | None):
+            raise UsageError(f"EmaTarget: centre is a Centre or None, got {type(centre).__name__}")
         self.tau, self.schedule, self.buffer_policy = tau, schedule, buffers
-        self.network = copy.deepcopy(network).requires_grad_(False)
+        self.network = _frozen_copy(network)
         if init == "independent":
             _draw_anew(self.network)
         elif init == "zero":
@@ -162,6 +180,10 @@ class EmaTarget(TargetModule):
 
     def forward(self, x: Tensor) -> Tensor:
         """Return the copy's output for ``x``, not centred, without gradients."""
+        # only the online network may have been cast to half precision
+        if isinstance(x, Tensor) and is_half(x) and not torch.is_autocast_enabled(x.device.type):
+            types = {weight.dtype for weight in self.network.parameters()}
+            x = x.float() if types == {torch.float32} else x
         with torch.no_grad():
             return self.network(x)
 
@@ -178,12 +200,16 @@ class EmaTarget(TargetModule):
         self, online: nn.Module, t: Sequence[Tensor], indices: Tensor | None, progress: float
     ) -> None:
         """Update the copy with the current tau of the schedule, and the centre with the step's targets."""
-        self.update(online, self.tau_at(progress))
+        self.update(online, self._scheduled(progress))
         if self.centre is not None:
             self.centre.update(t)
 
     def tau_at(self, progress: float) -> float:
-        """Return tau when ``progress`` (0 to 1) of the run is done."""
+        """Return tau when ``progress`` (0 to 1) of the run is done; `UsageError` for a number of steps."""
+        _check_share("tau_at: progress", progress, most=1.1)  # a run may take a few more steps than planned
+        return self._scheduled(progress)
+
+    def _scheduled(self, progress: float) -> float:
         if self.schedule == "constant":
             return self.tau
         return 1 - (1 - self.tau) * (math.cos(math.pi * progress) + 1) / 2
@@ -195,16 +221,62 @@ class EmaTarget(TargetModule):
         Args:
             source: the online network.
             tau: replaces the module's own tau; with a schedule, pass ``tau_at(progress)``.
+
+        Raises:
+            UsageError: if ``source`` is not built like the copy, or ``tau`` is outside [0, 1].
         """
         tau = self.tau if tau is None else tau
-        move(self.network.parameters(), source.parameters(), tau)
-        if self.buffer_policy == "own":
-            return
-        for own, other in zip(self.network.buffers(), source.buffers(), strict=True):
-            if self.buffer_policy == "average" and own.is_floating_point():
-                own.lerp_(other, 1 - tau)
-            else:
+        _check_module("update", source)
+        _check_share("update: tau", tau)
+        weights = _paired("parameters", self.network.parameters(), source.parameters())
+        if weights and all(own is other for own, other in weights):
+            raise UsageError("update: got the target itself; pass the online network")
+        buffers = []
+        if self.buffer_policy != "own":
+            buffers = _paired("buffers", self.network.buffers(), source.buffers())
+        halves = [pair for pair in weights if is_half(pair[0])]
+        if full := [(own, other) for own, other in weights if not is_half(own)]:
+            move((own for own, _ in full), (_like(own, other) for own, other in full), tau)
+        for own, other in buffers:
+            if self.buffer_policy == "copy" or not own.is_floating_point():
                 own.copy_(other)
+            elif is_half(own):
+                halves.append((own, other))
+            else:
+                own.lerp_(_like(own, other), 1 - tau)
+        if halves:
+            self._move_exactly([own for own, _ in halves], [other for _, other in halves], tau)
+
+    def _move_exactly(self, halves: list[Tensor], followed: list[Tensor], tau: float) -> None:
+        """Update the averages in float32, and round them into the copy's tensors ``halves``."""
+        exact = self._unrounded(halves).lerp_(_as_vector(followed), 1 - tau)
+        for own, part in zip(halves, exact.split([own.numel() for own in halves]), strict=True):
+            own.copy_(part.view(own.shape))
+        if self._exact is not None and (self._exact.shape, self._exact.device) == (exact.shape, exact.device):
+            self._exact.copy_(exact)  # in place, for a step that is replayed as a CUDA graph
+        else:
+            self._exact = exact
+
+    def _unrounded(self, halves: list[Tensor]) -> Tensor:
+        """Return the values of ``halves`` as one vector, with the digits that the last update has kept."""
+        rounded = _as_vector(halves)
+        if self._exact is None or self._exact.shape != rounded.shape:
+            return rounded
+        exact, digit = self._exact.to(rounded), max(torch.finfo(own.dtype).eps for own in halves)
+        # a weight that is further away than its last digit was set from outside; float16 ends at 6e-8
+        return exact.where((exact - rounded).abs() <= digit * exact.abs() + 6e-8, rounded)
+
+    def _save_to_state_dict(self, destination: dict[str, Any], prefix: str, *rest: Any) -> None:
+        averaged: list[Tensor] = [*self.network.parameters()]
+        averaged += self.network.buffers() if self.buffer_policy == "average" else ()
+        if halves := [own.detach() for own in averaged if is_half(own)]:
+            destination[f"{prefix}exact"] = self._unrounded(halves)
+        super()._save_to_state_dict(destination, prefix, *rest)
+
+    def _load_from_state_dict(self, state_dict: dict[str, Any], prefix: str, *rest: Any) -> None:
+        exact = state_dict.pop(f"{prefix}exact", None)
+        self._exact = None if exact is None else exact.float().clone()
+        super()._load_from_state_dict(state_dict, prefix, *rest)
 
 
 class MemoryTarget(TargetModule):
@@ -239,7 +311,7 @@ class MemoryTarget(TargetModule):
     def __init__(self, network: nn.Module, images: int, dim: int, momentum: float = 0.8):
         super().__init__()
         self.momentum = momentum
-        self.initial = copy.deepcopy(network).requires_grad_(False)
+        self.initial = _frozen_copy(network)
         self.register_buffer("rows", torch.zeros(images, dim))
         self.register_buffer("seen", torch.zeros(images, dtype=torch.bool))
 
@@ -446,6 +518,49 @@ def _known(indices: Tensor | None, rows: Tensor) -> Tensor:
 def move(average: Iterable[Tensor], new: Iterable[Tensor], tau: float) -> None:
     """In place, average <- tau average + (1 - tau) new, all tensors in one call."""
     torch._foreach_lerp_(list(average), list(new), 1 - tau)
+
+
+def _check_module(where: str, network: object) -> None:
+    if not isinstance(network, nn.Module):
+        raise UsageError(f"{where}: needs the online network, an nn.Module, got {type(network).__name__}")
+
+
+def _check_share(name: str, share: object, most: float = 1) -> None:
+    if not (isinstance(share, Real | Tensor) and 0 <= float(share) <= most):
+        raise UsageError(f"{name} is a number from 0 to 1, got {share!r:.40}")
+
+
+def _paired(what: str, own: Iterable[Tensor], other: Iterable[Tensor]) -> list[tuple[Tensor, Tensor]]:
+    """Return each tensor of the copy with the one that it follows."""
+    own, other = list(own), list(other)
+    if [x.shape for x in own] != [x.shape for x in other]:
+        differ = (
+            f"{len(other)} {what}, not {len(own)}" if len(own) != len(other) else f"other shapes of {what}"
+        )
+        raise UsageError(f"update: this network has {differ}; pass the one that the target was made from")
+    return list(zip(own, other, strict=True))
+
+
+def _like(own: Tensor, other: Tensor) -> Tensor:
+    return other if other.dtype == own.dtype else other.to(own.dtype)
+
+
+def _as_vector(tensors: Iterable[Tensor]) -> Tensor:
+    return torch.cat([x.flatten() for x in tensors]).float()
+
+
+def _frozen_copy(network: nn.Module) -> nn.Module:
+    """Return a copy that shares nothing with the network, and gets no gradients."""
+    if any(map(nn.parameter.is_lazy, network.parameters())):
+        raise UsageError("target: the network has lazy layers; call it on one batch first")
+    # deepcopy refuses computed tensors, such as the weight that weight_norm keeps
+    held = (x for module in network.modules() for x in vars(module).values() if isinstance(x, Tensor))
+    twin = copy.deepcopy(network, {id(x): x.detach().clone() for x in held if not x.is_leaf})
+    for own, original in zip(twin.modules(), network.modules(), strict=True):
+        # after net.forward = torch.compile(net.forward), the copy would run the original
+        if getattr(inspect.unwrap(own.forward), "__self__", None) is original:
+            del own.forward
+    return twin.requires_grad_(False)
 
 
 def _draw_anew(network: nn.Module) -> None:

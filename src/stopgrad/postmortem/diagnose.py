@@ -7,6 +7,7 @@ import math
 from pathlib import Path
 
 from stopgrad._utils.paths import local_output, must_exist
+from stopgrad.diagnostics.readings_file import SUFFIX
 from stopgrad.errors import UsageError
 from stopgrad.postmortem.diagnosed import Diagnosed, DiagnosisResult, Document
 from stopgrad.report.answer import method_name
@@ -28,9 +29,9 @@ def diagnose(
     """Find out what is wrong with the file or folder at ``path``, if anything.
 
     Args:
-        path: vectors (.npy, .npz, .parquet, .pt, .safetensors), a run's folder, a folder of such files or
-            runs, or, with ``model`` and ``data``, a checkpoint of lightly, solo-learn, stable-pretraining,
-            timm or torchvision.
+        path: vectors (.npy, .npz, .parquet, .pt, .safetensors), the readings of a `Monitor` (.jsonl), a
+            run's folder, a folder of such files or runs, or, with ``model`` and ``data``, a checkpoint of
+            lightly, solo-learn, stable-pretraining, timm or torchvision.
         key: the array or column to use if the file has several.
         model: the checkpoint's encoder: ``timm/NAME``, ``resnet18`` or ``resnet50``.
         data: images for the checkpoint's encoder: a folder, or the name of a data set.
@@ -70,9 +71,7 @@ def diagnose(
 
         found = of_checkpoint(place, model, data, data_dir, image_size, device)
     elif place.is_file():
-        from stopgrad.postmortem.measured import of_vectors
-
-        found = of_vectors(place, key)
+        found = _of_file(place, key)
     elif RunFolder(place).is_run():
         found = _of_run(place, key)
     else:
@@ -81,6 +80,14 @@ def diagnose(
         source = {**found.source, "worst_of": f"{len(whole['files'])} in {place}"} if whole else found.source
         write_diagnosis(page, found.diagnosis, source, found.series)
     return DiagnosisResult(found.document() | whole)
+
+
+def _of_file(path: Path, key: str | None) -> Diagnosed:
+    if path == (run := RunFolder(path.parent)).metrics and run.config.is_file():
+        return _of_run(path.parent, key)
+    from stopgrad.postmortem.measured import of_readings, of_vectors
+
+    return of_readings(path, key) if path.suffix.lower() == SUFFIX else of_vectors(path, key)
 
 
 def _of_run(path: Path, key: str | None) -> Diagnosed:
@@ -106,7 +113,6 @@ def _of_folder(path: Path, key: str | None) -> tuple[Diagnosed, Document]:
         The worst, and what the dictionary of a folder has in addition: ``source`` and ``files``.
     """
     from stopgrad.postmortem.files import READERS
-    from stopgrad.postmortem.measured import of_vectors
 
     files: list[Diagnosed] = []
     skipped: list[dict[str, str]] = []
@@ -115,7 +121,9 @@ def _of_folder(path: Path, key: str | None) -> tuple[Diagnosed, Document]:
             continue
         try:
             if entry.is_file() and entry.suffix.lower() in READERS:
-                files.append(of_vectors(entry, key))
+                files.append(_of_file(entry, key))
+            elif entry.is_file() and entry.suffix.lower() == SUFFIX:
+                files.append(_of_file(entry, None))
             elif entry.is_dir() and RunFolder(entry).is_run():
                 files.append(_of_run(entry, None))
         except UsageError as error:

@@ -38,8 +38,8 @@ class Diagnosed:
     def document(self) -> Document:
         """Return the dictionary that `stopgrad.postmortem.diagnose.diagnose` returns."""
         found = self.diagnosis
-        # the measures of this node are not nested: z of a run, or the only one of a file
-        main = "z" if self.source["kind"] == "run" else next(iter(found.measures))
+        # the measures of this node are not nested: z of a training, or the only one of a file
+        main = "z" if self.source["kind"] in ("run", "readings") else next(iter(found.measures))
         others = {node: measures for node, measures in found.measures.items() if node != main}
         return {
             "source": self.source,

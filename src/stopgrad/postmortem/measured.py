@@ -1,4 +1,4 @@
-"""Diagnose vectors from a file, or vectors that the encoder of a checkpoint computes from images.
+"""Diagnose a file of vectors or of readings, or what the encoder of a checkpoint computes from images.
 
 Legend: N vectors of width D; C channels, S image side.
 """
@@ -27,7 +27,11 @@ from stopgrad.data.sources import (
 )
 from stopgrad.diagnostics.diagnosis import Reading
 from stopgrad.diagnostics.doctor import examine
+from stopgrad.diagnostics.monitor import examine_loop
+from stopgrad.diagnostics.readings_file import read_readings
+from stopgrad.diagnostics.series import evidence_series
 from stopgrad.diagnostics.statistics import VectorStatistics
+from stopgrad.errors import UsageError
 from stopgrad.evaluation.measures import Embedder
 from stopgrad.postmortem.checkpoints import Foreign, load_foreign
 from stopgrad.postmortem.diagnosed import Diagnosed, Document
@@ -43,6 +47,22 @@ def of_vectors(path: Path, key: str | None) -> Diagnosed:
         "key": array.name or None, "rows": rows, "dims": dims, "dtype": array.dtype,
     }  # fmt: skip
     return of_rows(array.chunks(), dims, "x", source)
+
+
+def of_readings(path: Path, key: str | None) -> Diagnosed:
+    """Diagnose the file that a monitor has written in a user's loop."""
+    if key is not None:
+        raise UsageError(f"--key {key}: {path} has a monitor's readings, not several arrays; remove --key")
+    try:
+        readings, facts = read_readings(path)
+    except ValueError as error:
+        raise UsageError(str(error)) from None
+    found = examine_loop(readings, facts)
+    source = {
+        "kind": "readings", "path": str(path), "readings": len(readings), "last_step": readings[-1].step,
+        "dims": found.measures["z"].get("dim"),
+    }  # fmt: skip
+    return Diagnosed(source, found, tuple(evidence_series(readings, found)))
 
 
 def of_rows(chunks: Iterable[Tensor], dim: int, name: str, source: Document) -> Diagnosed:

@@ -70,7 +70,8 @@ def render(diagnosis: Diagnosis, source: Mapping[str, Any], series: Sequence[Ser
         + sections.badge(diagnosis.verdict)
         + sections.fact_list(facts)
     )
-    pictures = course(diagnosis, series) if source.get("kind") == "run" else _vectors(diagnosis, source)
+    is_training = source.get("kind") in ("run", "readings")
+    pictures = course(diagnosis, series) if is_training else _vectors(diagnosis, source)
     reasons = section("evidence", "Why this verdict", findings(diagnosis, pictures))
     return frame(f"Diagnosis of {path}", header, (reasons,))
 

@@ -80,7 +80,10 @@ class BatchLoss(Distance):
             UsageError: for fewer than two rows.
         """
         if len(query) < 2:
-            raise UsageError(f"distance: '{self.kind}' compares the images of a batch, it needs two at least")
+            raise UsageError(
+                f"distance: '{self.kind}' compares the images of a batch, it needs two at least; give your "
+                "DataLoader drop_last=True"
+            )
         with full_precision(query.device):
             return self.of_rows(at_least_float32(query), at_least_float32(key))
 

@@ -6,6 +6,7 @@ from pydantic import Field
 from torch import Tensor
 
 from stopgrad.diagnostics import Gradient, unit
+from stopgrad.errors import UsageError
 from stopgrad.methods.distances.distance import Distance
 from stopgrad.methods.precision import at_least_float32
 
@@ -20,6 +21,7 @@ def cosine(query: Tensor, key: Tensor) -> Tensor:
         >>> cosine(torch.tensor([[1.0, 0.0]]), torch.tensor([[3.0, 4.0]]))
         tensor(-0.6000)
     """
+    _check("cosine", query, key)
     return -(unit(query) * unit(key)).sum(dim=-1).mean()
 
 
@@ -33,6 +35,7 @@ def squared_l2(query: Tensor, key: Tensor) -> Tensor:
         >>> squared_l2(torch.tensor([[1.0, 0.0]]), torch.tensor([[3.0, 4.0]]))
         tensor(0.8000)
     """
+    _check("squared_l2", query, key)
     return (unit(query) - unit(key)).square().sum(dim=-1).mean()
 
 
@@ -46,7 +49,17 @@ def euclidean(query: Tensor, key: Tensor) -> Tensor:
         >>> euclidean(torch.tensor([[1.0, 0.0]]), torch.tensor([[3.0, 4.0]]))
         tensor(10.)
     """
+    _check("euclidean", query, key)
     return 0.5 * (at_least_float32(query) - at_least_float32(key)).square().sum(dim=-1).mean()
+
+
+def _check(name: str, query: Tensor, key: Tensor) -> None:
+    """Refuse vectors of different widths, which torch would broadcast. One key may serve several queries."""
+    if not (isinstance(query, Tensor) and isinstance(key, Tensor)):
+        raise UsageError(f"{name}: needs two tensors, got {type(query).__name__} and {type(key).__name__}")
+    sizes = zip(query.shape[::-1], key.shape[::-1], strict=False)
+    if query.shape[-1:] != key.shape[-1:] or any(a != b and a != 1 and b != 1 for a, b in sizes):
+        raise UsageError(f"{name}: query and key are (B, D) each, got {(*query.shape,)} and {(*key.shape,)}")
 
 
 def _mean_of_others(x: Tensor) -> Tensor:

@@ -16,6 +16,21 @@ from stopgrad.methods.distances.pairwise import euclidean_across
 from stopgrad.methods.precision import at_least_float32, full_precision
 
 
+def random_directions(seed: int, count: int, width: int) -> Tensor:
+    """Return ``count`` random directions (M, D) of length 1, on the CPU."""
+    # the compiler cannot follow a generator, but it can call an operator with a new seed in each step
+    drawn: Tensor = (_operator if torch.compiler.is_compiling() else _draw)(seed, count, width)
+    return drawn
+
+
+def _draw(seed: int, count: int, width: int) -> Tensor:
+    return unit(torch.randn(count, width, generator=torch.Generator().manual_seed(seed), device="cpu"))
+
+
+_operator = torch.library.custom_op("stopgrad::random_directions", _draw, mutates_args=())
+_operator.register_fake(lambda seed, count, width: at_least_float32(torch.empty(count, width, device="cpu")))
+
+
 class SigReg(BatchLoss):
     """Brings the views together, and makes the vectors of a batch look Gaussian along random directions.
 
@@ -45,17 +60,20 @@ class SigReg(BatchLoss):
         return self.across(views, views)
 
     def across(self, queries: Tensor, keys: Tensor) -> Tensor:
+        return self.along(self.draw(queries.shape[-1]), queries, keys, self.weight)
+
+    def along(self, directions: Tensor, queries: Tensor, keys: Tensor, weight: float) -> Tensor:
+        """Return the loss of views (V, B, D) along ``directions`` (M, D), with this ``weight`` of SIGReg."""
         views, _, width = queries.shape
         with full_precision(queries.device):
             from_mean = (views - 1) / (views * width) * euclidean_across(queries, keys)
             tested = at_least_float32(queries if keys is queries else torch.cat([queries, keys]))
-            along = tested @ send(self.draw(width), tested.device, tested.dtype).T
-            return (1 - self.weight) * from_mean + self.weight * self.epps_pulley(along).mean()
+            along = tested @ send(directions, tested.device, tested.dtype).T
+            return (1 - weight) * from_mean + weight * self.epps_pulley(along).mean()
 
     def draw(self, width: int) -> Tensor:
         """Return the directions (M, D), of length 1. They are the same on every device and rank."""
-        generator = torch.Generator().manual_seed(self.seed)
-        return unit(torch.randn(self.directions, width, generator=generator, device="cpu"))
+        return random_directions(self.seed, self.directions, width)
 
     def epps_pulley(self, x: Tensor) -> Tensor:
         """Return how far each column of ``x`` (..., B, M) is from a sample of N(0, 1), as (..., M).

@@ -75,8 +75,10 @@ class PairMoments:
         """Add the features (N, D) of two views, row i of both of image i. A pair counts ``weight`` times.
 
         Raises:
-            UsageError: if a shape is wrong, or a feature is not finite.
+            UsageError: if a shape is wrong, a feature is not finite, or the weight is negative.
         """
+        if not 0 <= weight < math.inf:
+            raise UsageError(f"weight: {weight} must be at least 0, and finite")
         a, b = (_rows(view, self.means.shape[1]) for view in (first, second))
         if len(a) != len(b):
             raise UsageError(f"features: {len(a)} rows of the first view, but {len(b)} of the second")
@@ -84,7 +86,9 @@ class PairMoments:
         return self._merge(weight * len(a), means, _products(a - means[0], b - means[1]).mul_(weight))
 
     def merge(self, other: "PairMoments") -> Self:
-        """Add all pairs of ``other``."""
+        """Add all pairs of ``other``; `UsageError` if it has another width."""
+        if other.means.shape != self.means.shape:
+            raise UsageError(f"merge: widths {self.means.shape[1]} and {other.means.shape[1]} differ")
         return self._merge(other.count, other.means, other._sums)
 
     def solve(self, ridge: float = RIDGE, power: float = POWER, width: int | None = None) -> Solution:

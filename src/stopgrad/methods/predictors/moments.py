@@ -8,21 +8,21 @@ from typing import Annotated, Literal
 
 import torch
 from pydantic import Field
-from torch import Tensor, nn
+from torch import Tensor
 
 from stopgrad._utils.ranks import joint_means
 from stopgrad.diagnostics.spread import double
-from stopgrad.methods.precision import at_least_float32
+from stopgrad.methods.precision import AtLeastFloat32, at_least_float32
 
 Rho = Annotated[float, Field(ge=0, lt=1)] | Literal["mean"]
 """How much of an average is kept per step (Tian et al. 2021, Eq. 19), or the mean of all steps so far."""
 
 
-class Moments(nn.Module):
+class Moments(AtLeastFloat32):
     """Averages that `update` changes once per training step. They are saved with the weights.
 
     The first step sets them. Under ``torch.distributed`` every rank has the same averages as a single process
-    with the joint batch. They are always float32, whatever the precision of the training.
+    with the joint batch. They are at least float32, whatever the precision of the training.
 
     Args:
         rho: how much is kept per step, in [0, 1), or "mean".
@@ -40,21 +40,27 @@ class Moments(nn.Module):
         super().__init__()
         self.rho, self.steps = rho, 0
         for name, shape in shapes.items():
-            self.register_buffer(name, torch.zeros(shape))
+            self.register_buffer(name, at_least_float32(torch.zeros(shape)))
 
     @torch.no_grad()
-    def update(self, count: int, **sums: Tensor) -> None:
+    def update(self, count: int, samples: Tensor | None = None, **sums: Tensor) -> None:
         """Update every average by one step.
 
         Args:
             count: number of samples in this process.
+            samples: what the sums were computed from. If one of these numbers is not finite, on any rank, the
+                averages keep their values: a gradient scaler skips such a step, and the training goes on.
             sums: for every average, the sum of its statistic over these samples.
         """
         self.steps += 1
         fresh = 1 / self.steps if self.rho == "mean" else self._weight_of_newest(self.rho)
-        for name, mean in joint_means(sums, count).items():
+        # 0 x is NaN unless x is finite; asking in Python would wait for the device
+        means = joint_means(sums if samples is None else {**sums, "zero": (0 * samples).sum()}, count)
+        is_finite = None if samples is None else means.pop("zero") == 0
+        for name, mean in means.items():
             average = self.get_buffer(name)
-            average.lerp_(mean.to(average.dtype), fresh)
+            newest = mean.to(average.dtype)
+            average.lerp_(newest if is_finite is None else newest.where(is_finite, average), fresh)
 
     def _weight_of_newest(self, rho: float) -> float:
         return 1 - rho if self.steps > 1 else 1.0
@@ -88,8 +94,8 @@ class DebiasedMoments(Moments):
         super().__init__(rho, **shapes)
         self.register_buffer("counted", torch.tensor(0), persistent=False)
 
-    def update(self, count: int, **sums: Tensor) -> None:
-        super().update(count, **sums)
+    def update(self, count: int, samples: Tensor | None = None, **sums: Tensor) -> None:
+        super().update(count, samples, **sums)
         self.counted.fill_(self.steps)
 
     def set_extra_state(self, state: Tensor) -> None:

@@ -82,7 +82,7 @@ class OptimalPredictor(ClosedForm):
         # for each row of z_v, the sum of the targets of all other views
         others = targets.unflatten(0, (len(t), -1)).sum(dim=0).repeat(len(t), 1) - targets
         cross = others.T @ joint / (len(t) - 1)
-        self.moments.update(len(joint), correlation=joint.T @ joint, cross=cross)
+        self.moments.update(len(joint), torch.cat([joint, targets]), correlation=joint.T @ joint, cross=cross)
 
     def solve(self) -> Tensor:
         cross = self.moments.get_buffer("cross")

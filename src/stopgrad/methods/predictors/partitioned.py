@@ -10,7 +10,7 @@ import torch
 from pydantic import Field
 from torch import Tensor
 
-from stopgrad.methods.precision import full_precision
+from stopgrad.methods.precision import at_least_float32, full_precision
 from stopgrad.methods.predictors.moments import Moments, Rho, joined
 from stopgrad.methods.predictors.predictor import ClosedForm
 from stopgrad.methods.predictors.spectral import SpectralRule
@@ -65,7 +65,7 @@ class PartitionPredictor(ClosedForm):
         super().__init__(dim, parts * dim if settings.reading == "code" else dim, settings.freq, moments)
         self.settings = settings
         self.centre = Moments(settings.rho, mean=(dim,))
-        self.register_buffer("planes", torch.randn(dim, settings.partitions))
+        self.register_buffer("planes", at_least_float32(torch.randn(dim, settings.partitions)))
 
     def membership(self, z: Tensor) -> Tensor:
         """Whether each vector (B, D) lies in each part, (B, K) of ones and zeros; every row has n ones."""
@@ -76,10 +76,10 @@ class PartitionPredictor(ClosedForm):
 
     def observe(self, z: Sequence[Tensor], t: Sequence[Tensor]) -> None:
         joint = joined(z)
-        self.centre.update(len(joint), mean=joint.sum(dim=0))
+        self.centre.update(len(joint), joint, mean=joint.sum(dim=0))
         parts = self.membership(joint).to(joint.dtype)
         correlations = torch.stack([(joint * part.unsqueeze(-1)).T @ joint for part in parts.unbind(dim=-1)])
-        self.moments.update(len(joint), correlations=correlations, shares=parts.sum(dim=0))
+        self.moments.update(len(joint), joint, correlations=correlations, shares=parts.sum(dim=0))
 
     def part_correlations(self) -> Tensor:
         """Return F_k (K, D, D), which is zero for parts that no vector has been in."""
@@ -87,7 +87,7 @@ class PartitionPredictor(ClosedForm):
         return self.moments.get_buffer("correlations") / shares.clamp(min=1e-12)[:, None, None]
 
     def forward(self, z: Tensor) -> Tensor:
-        p = self.linear(z)
+        p = super().forward(z)
         if self.settings.reading == "text":
             return p
         parts = self.membership(z)

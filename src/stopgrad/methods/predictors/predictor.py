@@ -4,14 +4,16 @@ Legend: B batch, D width of the projection; z_v and t_v (B, D) the online and th
 """
 
 from abc import ABC, abstractmethod
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import ClassVar
 
 import torch
 from torch import Tensor, nn
 
 from stopgrad._utils.frozen import Frozen
-from stopgrad.methods.precision import full_precision, one_thread
+from stopgrad._utils.uncompiled import uncompiled
+from stopgrad.errors import UsageError
+from stopgrad.methods.precision import AtLeastFloat32, full_precision, one_thread
 from stopgrad.methods.predictors.moments import Moments
 
 
@@ -58,7 +60,7 @@ class Predictor(nn.Module):
         """
 
 
-class ClosedForm(Predictor, ABC):
+class ClosedForm(Predictor, AtLeastFloat32, ABC):
     """p = W_p z, with W_p computed from averages over the training steps instead of learned.
 
     W_p is computed after the first step, and then after every ``freq``-th step, as in the code of Tian et
@@ -74,7 +76,7 @@ class ClosedForm(Predictor, ABC):
     def __init__(self, dim: int, rows: int, freq: int, moments: Moments):
         super().__init__()
         self.freq, self.moments = freq, moments
-        self.linear = nn.Linear(dim, rows, bias=False)
+        self.linear = nn.Linear(dim, rows, bias=False, dtype=next(moments.buffers()).dtype)
         # a weight that is overwritten at every step needs no gradient
         self.linear.weight.requires_grad_(freq > 1)
 
@@ -85,22 +87,40 @@ class ClosedForm(Predictor, ABC):
         return weight if self.moments.steps and len(weight) == weight.shape[1] else None
 
     def forward(self, z: Tensor) -> Tensor:
-        return self.linear(z)
+        if not isinstance(z, Tensor) or z.shape[-1:] != (self.linear.in_features,):
+            raise self._not_projections("predictor", [z])
+        return in_type_of(self.linear.weight, self.linear, z)
 
+    @uncompiled  # it counts its steps in Python
     @torch.no_grad()
-    def after_step(self, z: Sequence[Tensor], t: Sequence[Tensor] = ()) -> None:
+    def after_step(self, z: Tensor | Sequence[Tensor], t: Sequence[Tensor] = ()) -> None:
         """Update the averages with this step's projections, and compute W_p if it is due.
 
         Args:
-            z: the raw projections of each view, (B, D): uncentred and not normalised.
+            z: the raw projections of each view, (B, D): uncentred and not normalised. A single matrix counts
+                as one view.
             t: the raw target projections of the same views.
+
+        Raises:
+            UsageError: if a view is not (B, D), or there is no row.
         """
+        z = [z] if isinstance(z, Tensor) and z.ndim < 3 else list(z)
+        fits = all(isinstance(view, Tensor) and view.shape[1:] == (self.linear.in_features,) for view in z)
+        if not fits or not any(map(len, z)):
+            raise self._not_projections("after_step", z)
         due = self.moments.steps % self.freq == 0
         with full_precision(z[0].device):
             self.observe(z, t)
             if due:
                 with one_thread(self.linear.weight):
                     self.linear.weight.copy_(self.solve())
+
+    def _not_projections(self, where: str, given: Sequence[object]) -> UsageError:
+        found = [str(tuple(x.shape)) if isinstance(x, Tensor) else type(x).__name__ for x in given]
+        return UsageError(
+            f"{where}: the projections of a view are a tensor (B, {self.linear.in_features}), got "
+            f"{', '.join(found[:4]) or 'no view'}"
+        )
 
     @abstractmethod
     def observe(self, z: Sequence[Tensor], t: Sequence[Tensor]) -> None:
@@ -109,3 +129,13 @@ class ClosedForm(Predictor, ABC):
     @abstractmethod
     def solve(self) -> Tensor:
         """Return W_p (rows, D) for the current averages."""
+
+
+def in_type_of(weight: Tensor, layer: Callable[[Tensor], Tensor], z: Tensor) -> Tensor:
+    """Compute ``layer(z)`` in the type of its ``weight``, and return it in that of ``z``.
+
+    Inside ``torch.autocast``, that chooses both types.
+    """
+    if z.dtype == weight.dtype or not z.is_floating_point() or torch.is_autocast_enabled(z.device.type):
+        return layer(z)
+    return layer(z.to(weight.dtype)).to(z.dtype)

@@ -5,15 +5,18 @@ s_j its eigenvalues and s_max the largest of them.
 """
 
 from collections.abc import Mapping, Sequence
+from functools import partial
+from numbers import Integral
 from typing import Any, ClassVar, Literal, Self
 
 import torch
 from pydantic import Field, model_validator
 from torch import Tensor
 
-from stopgrad.methods.precision import eigenvectors, full_precision, one_thread
+from stopgrad.errors import UsageError
+from stopgrad.methods.precision import at_least_float32, eigenvectors, full_precision, one_thread
 from stopgrad.methods.predictors.moments import DebiasedMoments, Moments, Rho, joined
-from stopgrad.methods.predictors.predictor import ClosedForm, PredictorOptions
+from stopgrad.methods.predictors.predictor import ClosedForm, PredictorOptions, in_type_of
 from stopgrad.methods.predictors.square_root import at_least, square_root, top_eigenvalue
 
 FLOOR = 1e-4
@@ -166,6 +169,9 @@ class DirectPred(ClosedForm):
     ``forward`` never changes the predictor. Under ``torch.distributed`` the correlation is averaged over the
     ranks, so that every rank has the same predictor as a single process with the joint batch.
 
+    Projections that are not finite, as in a step that a gradient scaler skips, do not enter the correlation.
+    The predictor stays in float32 if its model is cast to half precision; its output has its input's type.
+
     With ``timing="before-view"``, take the predictions from ``join((z1, z2), (p1, p2))``.
 
     Args:
@@ -173,6 +179,7 @@ class DirectPred(ClosedForm):
         settings: fields of `Spectral` by name, such as ``eps=0.1, rho=0.3, freq=1``.
 
     Raises:
+        UsageError: if ``dim`` is not a positive whole number.
         pydantic.ValidationError: if a setting is unknown or out of its range.
 
     Examples:
@@ -185,6 +192,9 @@ class DirectPred(ClosedForm):
     """
 
     def __init__(self, dim: int, **settings: Any):
+        if not isinstance(dim, int | Integral) or dim < 1:
+            given = dim if isinstance(dim, int | float) else type(dim).__name__
+            raise UsageError(f"DirectPred: dim is the width of the projections, such as 128, got {given}")
         rule = Spectral(**settings)
         shapes: dict[str, tuple[int, ...]] = {"correlation": (dim, dim)}
         if rule.centred:
@@ -193,7 +203,7 @@ class DirectPred(ClosedForm):
         super().__init__(dim, dim, rule.freq, averages(rule.rho, **shapes))
         self.rule = rule
         if rule.noise:
-            normal = torch.randn(dim, dim)
+            normal = at_least_float32(torch.randn(dim, dim))
             self.register_buffer("skew", rule.noise * (normal - normal.T))
 
     @property
@@ -211,20 +221,20 @@ class DirectPred(ClosedForm):
         for ahead, view in enumerate(z, start=1):
             with full_precision(view.device), one_thread(self.linear.weight):
                 step = moments.counted + ahead
-                averages = moments.updated(averages, step, len(view), **self._sums([view]))
+                averages = moments.updated(averages, step, len(view), **self._sums(joined([view])))
                 weight = self._weight(averages, step)
-            predictions.append(torch.nn.functional.linear(view, weight))
+            predictions.append(in_type_of(weight, partial(torch.nn.functional.linear, weight=weight), view))
         return tuple(predictions)
 
     def observe(self, z: Sequence[Tensor], t: Sequence[Tensor]) -> None:
         for views in [[view] for view in z] if self.rule.before_view else [z]:
-            self.moments.update(sum(map(len, views)), **self._sums(views))
+            joint = joined(views)
+            self.moments.update(len(joint), joint, **self._sums(joint))
 
     def solve(self) -> Tensor:
         return self._weight(dict(self.moments.named_buffers()), self.moments.steps)
 
-    def _sums(self, z: Sequence[Tensor]) -> dict[str, Tensor]:
-        joint = joined(z)
+    def _sums(self, joint: Tensor) -> dict[str, Tensor]:
         sums = {"correlation": joint.T @ joint}
         if self.rule.centred:
             sums["mean"] = joint.sum(dim=0)
