@@ -1,10 +1,20 @@
-"""Notice where the order of some values may not be that of their images. pandas is not imported."""
+"""The order of names, and of values that may not be in that of their images. pandas is not imported."""
 
 import re
 import warnings
 from collections.abc import Sequence
 from itertools import pairwise
 from typing import Any
+
+
+def natural(name: str) -> tuple[bool, list[str | float], str]:
+    """Return the key that sorts the numbers in names by their value, and an empty name last.
+
+    >>> sorted(["", "day10", "Day2", "0.5 mM", "0.25 mM"], key=natural)
+    ['0.25 mM', '0.5 mM', 'Day2', 'day10', '']
+    """
+    parts = re.split(r"([0-9]+(?:\.[0-9]+)?)", name.casefold().replace("/", "\0"))
+    return not name, [float(part) if at % 2 else part for at, part in enumerate(parts)], name
 
 
 def has_index(values: Any) -> bool:

@@ -38,8 +38,10 @@ from stopgrad.classifiers.sample_shares import (
     SampleShares,
     counted_classes,
     draw_directed,
+    numbered,
     sample_shares,
     shares_without_labels,
+    unknown_among,
 )
 from stopgrad.classifiers.shift import Shift, lowered, measure_shift
 from stopgrad.classifiers.space import Space
@@ -276,7 +278,7 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
 
         Args:
             X: all vectors of the samples, (N, D).
-            samples: (N,), the slide, well or patient of each.
+            samples: (N,), the slide, well or patient of each. One with None widens the intervals of all.
             y: their labels, as for `fit`. A classifier is then fitted to these, and this one stays as it is.
                 Without them, this one must be fitted, and the samples are taken to be new to it.
             random: the rows that were drawn at random, by `suggest` or within each sample.
@@ -296,14 +298,15 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
             labels = replace(Labels.of({}, len(vectors)), classes=tuple(map(str, self.classes_)))
             outputs, scores = self._model.predict_with_scores(vectors)
             unfamiliar = outputs["unfamiliar"].numpy()
-            found = shares_without_labels(self._model, scores.numpy(), chances, unfamiliar, numbers, counted)
+            found = shares_without_labels(
+                self._model, scores.numpy(), chances, unfamiliar, numbers, counted, unknown_among(names)
+            )
             return found.named(labels, numbers, names)
         vectors = torch.tensor(check_array(_detached(X), dtype=np.float32, order="C"))
         known, given = self._labelled(_in_order(X, y=y)[0], len(vectors))
         classes, labels = _labels(X, known, given, _asked(_drawn(X, random), _lots(len(vectors))), None)
-        return _shares(Space(vectors), labels, numbers, classes.tolist(), without).named(
-            labels, numbers, names
-        )
+        found = _shares(Space(vectors), labels, numbers, classes.tolist(), without, unknown_among(names))
+        return found.named(labels, numbers, names)
 
     @state_kept()
     def align(self, X: ArrayLike) -> Self:
@@ -502,10 +505,9 @@ def _drawn(X: ArrayLike, random: Any) -> Any:
 
 
 def _sample_numbers(X: Any, samples: ArrayLike) -> tuple[list[str], Ints]:
-    """Return the sorted names of the samples, and each row's position among them."""
+    """Return the names of the samples in natural order, and each row's position among them."""
     given = _names(_in_order(X, samples=samples)[0], "samples", len(X))
-    names, numbers = np.unique([name or "" for name in given], return_inverse=True)
-    return names.tolist(), numbers
+    return numbered([name or "" for name in given])
 
 
 def _shares(
@@ -514,12 +516,14 @@ def _shares(
     samples: Ints,
     classes: Sequence[Hashable],
     without: str | Sequence[Hashable],
+    unknown: int | None = None,
 ) -> SampleShares:
     if len(classes) < 2:
         raise UsageError("y: shares need labels of more than one class")
     counted, fit = counted_classes(classes, without), fit_classes(space, labels)
     outputs, scores = fit.model.predict_with_scores(space.vectors)
-    return sample_shares(labels, fit.held, scores.numpy(), outputs["unfamiliar"].numpy(), samples, counted)
+    unfamiliar = outputs["unfamiliar"].numpy()
+    return sample_shares(labels, fit.held, scores.numpy(), unfamiliar, samples, counted, unknown)
 
 
 def _asked(random: ArrayLike | None, lots: Floats) -> NDArray[np.str_]:

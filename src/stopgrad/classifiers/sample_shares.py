@@ -17,6 +17,7 @@ import torch
 from numpy.typing import NDArray
 from scipy.special import expit, log_softmax, softmax
 
+from stopgrad._utils.order import natural
 from stopgrad.classifiers.calibration import probabilities
 from stopgrad.classifiers.held_out import HeldOut
 from stopgrad.classifiers.labels import CONFIRMED, RESERVED, Ints, Labels, Mask
@@ -79,6 +80,10 @@ class SampleShares(NamedTuple):
     low: Floats
     high: Floats
 
+    def only_with(self, images: NDArray[np.number]) -> "SampleShares":
+        """Return the same without the shares of samples whose number (G,) of counted ``images`` is 0."""
+        return SampleShares(*(np.where(images[:, None] > 0, one, np.nan) for one in self))
+
     def named(self, labels: Labels, samples: Ints, names: Sequence[str]) -> dict[str, SampleFigures]:
         """Return the figures of each of the ``samples`` (N,) under its name."""
         sizes = np.stack([np.bincount(samples, one) for one in (None, labels.known, labels.blind)], axis=1)
@@ -129,6 +134,32 @@ class Tested(NamedTuple):
         return cls(rows[usable], scores.double().numpy()[usable])
 
 
+def numbered(parts: Sequence[str]) -> tuple[list[str], Ints]:
+    """Return the names of the samples in natural order, and the position (N,) of each image's among them."""
+    names = sorted(set(parts), key=natural)
+    number = {name: at for at, name in enumerate(names)}
+    return names, np.array([number[part] for part in parts], np.int64)
+
+
+def unknown_among(names: Sequence[str]) -> int | None:
+    """Return the position of the images without a sample, if others have one."""
+    return names.index("") if len(names) > 1 and "" in names else None
+
+
+def of_counted(shares: SampleShares, counted: Mask) -> SampleShares:
+    """Turn the shares of all classes into shares among the ``counted`` (T,) ones."""
+    if counted.all():
+        return shares
+    value, low, high = (np.where(counted, one, np.nan) for one in shares)
+    # The other counted classes are bounded by their own intervals, and by what the rest leaves for them.
+    most = np.minimum(np.nansum(high, 1)[:, None] - high, 1 - low - (shares.low @ ~counted)[:, None])
+    fewest = np.maximum(np.nansum(low, 1)[:, None] - low, 1 - high - (shares.high @ ~counted)[:, None])
+    total = np.nansum(value, axis=1, keepdims=True)
+    value /= np.where(total > 0, total, np.nan)
+    low, high = low / np.maximum(low + most, 1e-9), 1 - fewest / np.maximum(high + fewest, 1e-9)
+    return SampleShares(value, np.minimum(low, value), np.maximum(high, value))
+
+
 def counted_classes(classes: Sequence[Hashable], without: str | Sequence[Hashable]) -> Mask:
     """Return which classes (T,) make up the denominator; `UsageError` unless ``without`` names others."""
     without = [without] if isinstance(without, str) else without
@@ -144,11 +175,13 @@ def counted_classes(classes: Sequence[Hashable], without: str | Sequence[Hashabl
 
 
 def sample_shares(
-    labels: Labels, held: HeldOut, scores: Floats, unfamiliar: Mask, samples: Ints, counted: Mask
-) -> SampleShares:
+    labels: Labels, held: HeldOut, scores: Floats, unfamiliar: Mask, samples: Ints, counted: Mask,
+    unknown: int | None = None,
+) -> SampleShares:  # fmt: skip
     """Return the shares of the ``counted`` (T,) classes in the ``samples`` (N,), numbered from 0 on.
 
     ``held``, the ``scores`` (N, T) and the ``unfamiliar`` (N,) images are of the classifier of these labels.
+    Each image of the sample ``unknown`` may belong to any other one, whose intervals allow for that.
     """
     has_labels, within = np.bincount(samples, labels.known) > 0, Tested.alone(held, labels)
     chances, of_all = _calibrated(scores, within, labels, samples)
@@ -161,12 +194,13 @@ def sample_shares(
     drawn = labels.blind & np.isin(np.arange(len(samples)), within.rows)
     if (rest := ~labels.known).any():
         levels = _with_strange(levels, unfamiliar[rest], scores[rest], scores[rest], samples[rest])
-    return _Folder(labels, samples, drawn, levels).shares(chances, counted)
+    return _Folder(labels, samples, drawn, levels).shares(chances, counted, unknown)
 
 
 def shares_without_labels(
-    model: Model, scores: Floats, chances: Floats, unfamiliar: Mask, samples: Ints, counted: Mask
-) -> SampleShares:
+    model: Model, scores: Floats, chances: Floats, unfamiliar: Mask, samples: Ints, counted: Mask,
+    unknown: int | None = None,
+) -> SampleShares:  # fmt: skip
     """Do `sample_shares` for a ``model`` of other images, from its scores and probabilities (N, T)."""
     own = model.scores(model.vectors_of(model.anchors))
     usual = probabilities(own, model.confidence(lead(own))).mean(0).numpy()
@@ -174,7 +208,7 @@ def shares_without_labels(
     labels = Labels.of({}, len(samples))
     levels = _with_strange(levels, unfamiliar, scores, own.numpy(), samples)
     folder = _Folder(labels, samples, labels.known, levels)
-    return folder.shares(_versions(chances, samples, usual), counted)
+    return folder.shares(_versions(chances, samples, usual), counted, unknown)
 
 
 def draw_directed(labels: Labels, lots: Floats, samples: Ints, shares: SampleShares, count: int) -> Ints:
@@ -297,7 +331,7 @@ class _Folder(NamedTuple):
     drawn: Mask
     levels: Floats
 
-    def shares(self, versions: Floats, counted: Mask) -> SampleShares:
+    def shares(self, versions: Floats, counted: Mask, unknown: int | None) -> SampleShares:
         """Return the shares of the ``counted`` (T,) classes, from the `_versions` of the probabilities."""
         decided, chances = versions
         index, sizes = self.labels.index, np.bincount(self.samples)[:, None]
@@ -308,12 +342,18 @@ class _Folder(NamedTuple):
             others = sizes - own[:, [0, 2, 1]]
             if not counted.all():
                 others = self._images(are_counted & (index != number), chance_counted - chances[:, number])
+            if unknown is not None:
+                is_named = np.arange(len(sizes)) != unknown
+                own[is_named, 2] += own[unknown, 2]
+                others[is_named, 2] += others[unknown, 2]
             value[:, number] = self._images(index == number, decided[:, number])[:, 0]
             low[:, number] = own[:, 1] / np.maximum(own[:, 1] + others[:, 2], 1e-9)
             high[:, number] = 1 - others[:, 1] / np.maximum(own[:, 2] + others[:, 1], 1e-9)
         total = np.nansum(value, axis=1, keepdims=True)
         value /= np.where(total > 0, total, np.nan)
-        return SampleShares(value, np.minimum(low, value), np.maximum(high, value))
+        has_counted = counted[np.where(self.labels.known, index, decided.argmax(1))]
+        found = SampleShares(value, np.minimum(low, value), np.maximum(high, value))
+        return found.only_with(np.bincount(self.samples, has_counted))
 
     def _images(self, members: Mask, chances: Floats) -> Floats:
         """Return the likely, least and greatest number (G, 3) of a class with these labelled ``members``."""

@@ -69,7 +69,9 @@ def _counts(way: str, parts: dict[str, dict[str, int]]) -> list[str]:
         return []  # the subfolders are the classes
     classes = list(next(iter(parts.values())))
     if len(parts) > PARTS or len(classes) > CLASSES:
-        ways = "batches" if way == "batch" else f"{way}s"
+        ways = {"batch": "batches", "group": "groups", "scene": "scenes", "subfolder": "subfolders"}.get(
+            way, f"samples by {way}"
+        )
         return [f"--counts FILE writes the classes of each of {len(parts):,} {ways} to a table", ""]
     columns = [[name, *(f"{sizes[name]:,}" for sizes in parts.values())] for name in classes]
     return [*_aligned([[way, *(part or "(none)" for part in parts)], *columns]), ""]

@@ -78,7 +78,7 @@ def label(
         ),
     ] = 0,
     by: Annotated[
-        str | None, typer.Option(help="With --directed: what a sample is: group, scene, subfolder or batch.")
+        str | None, typer.Option(help="With --directed: what a sample is, as in the column `by` of --counts.")
     ] = None,
     without: Without = None,
 ) -> None:

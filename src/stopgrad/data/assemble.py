@@ -63,6 +63,8 @@ class Found:
     polygons: Mapping[int, str] = field(default_factory=dict)
     """For each tile that a polygon has labelled, a name that it shares with the others of that polygon."""
     batches: Mapping[int, str] = field(default_factory=dict)
+    tables: Sequence[str] = ()
+    """The paths of the tables among the images, such as metadata.csv."""
 
     @classmethod
     def unlabelled(

@@ -1,59 +1,68 @@
-"""How many images of each class every subfolder, scene or group has."""
+"""The samples of a folder, and how many images of each class they have."""
 
 from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping, Sequence
-from posixpath import dirname
+from dataclasses import replace
 from typing import Any
 
+from stopgrad._utils.order import natural
 from stopgrad.classifiers.sample_shares import SampleFigures
+from stopgrad.data.usual_names import composed
 from stopgrad.jobs.images import EmbeddedImages
+from stopgrad.labels.record.known import KnownLabels
+from stopgrad.labels.samples import LEVELS, Study
 
 Counts = dict[str, dict[str, dict[str, int]]]
 """For example ``counts["subfolder"]["day1"]["platelet"]``."""
 Shares = dict[str, dict[str, SampleFigures]]
 """For example ``shares["subfolder"]["day1"]["classes"]["platelet"]["low"]``."""
 ALL, WAYS = "all", ("group", "scene", "subfolder", "batch")
-"""The whole folder as one sample, and the ways to divide it, those first that are likeliest to be samples."""
+"""The whole folder as one sample, and the usual ways to divide it, those first that are likeliest samples."""
 
 
 def main_way(ways: Mapping[str, Collection[str]]) -> str:
     """Return the one of some ways to divide a folder that is shown first, from the names of their samples."""
     if "scene" in ways and len(set(ways.get("group", ()))) >= len(set(ways["scene"])):
         return "scene"  # the groups are the scenes, or blocks of their tiles
-    return next((way for way in WAYS if way in ways), ALL)
+    return next((way for way in (*WAYS, *reversed(LEVELS)) if way in ways), ALL)
 
 
 def samples_of(
-    embedded: EmbeddedImages, groups: Sequence[str | None] | None, batches: Sequence[str | None] | None = None
+    embedded: EmbeddedImages, known: KnownLabels | None, classes: Collection[str] = ()
 ) -> dict[str, list[str]]:
-    """Name the sample of each image, in each way that divides the images into two parts or more."""
-    return divisions(embedded.ids, embedded.positions.get("file", []), groups, batches)
+    """Name the sample of each image, in each way that divides the images into two parts or more.
 
+    A saved classifier has nothing ``known`` about the images, only its ``classes``.
+    """
+    source, files = embedded.source, embedded.positions.get("file") or embedded.ids
+    folder, rows = source.folder, embedded.rows.tolist()
+    assert folder is not None
 
-def divisions(
-    ids: list[str],
-    scenes: list[str],
-    groups: Sequence[str | None] | None,
-    batches: Sequence[str | None] | None,
-) -> dict[str, list[str]]:
-    """Do `samples_of` for images that need no vectors. Only tiles have ``scenes``."""
-    ways = {
-        "subfolder": [dirname(name) or "." for name in scenes or ids],
-        "scene": scenes,
-        "group": [name or "" for name in groups or []],
-        "batch": [name or "" for name in batches or []],
-    }
-    return {way: parts for way, parts in ways.items() if len(set(parts)) > 1}
+    def column(cells: Mapping[int, str]) -> list[str]:
+        return [cells.get(row, "") for row in rows] if cells else []
 
-
-def count_classes(
-    embedded: EmbeddedImages,
-    groups: Sequence[str | None] | None,
-    column: Sequence[str],
-    classes: Sequence[str],
-) -> Counts:
-    """Count the table's ``column`` of classes, in each way of `samples_of`."""
-    return {way: count_parts(parts, column, classes) for way, parts in samples_of(embedded, groups).items()}
+    if known is not None:
+        study = known.study(files, source.settings)
+    else:
+        levels = {level: column(cells) for level, cells in folder.levels.items()}
+        study = Study(files, source.settings, column(folder.groups), column(folder.batches), levels, classes)
+    # Later images are divided as the run's own were, as far as their names and metadata.csv allow.
+    of_run, groups = source.loaded.settings.data, list[str]()
+    if not source.own and source.settings.group is None:
+        if (pattern := of_run.group_pattern) is not None:
+            groups = [
+                "/".join(one.groups("")) if one else "" for one in map(pattern.search, map(composed, files))
+            ]
+        elif of_run.group_column:
+            groups = column(folder.column(of_run.group_column))
+    if any(groups):
+        study = replace(study, groups=groups, settings=source.settings.but(group=of_run.group))
+    if not source.own and source.settings.batch is None and not study.batches:
+        batches = (
+            folder.column(of_run.batch_column) if of_run.batch_column else folder.batches_in_paths(of_run)
+        )
+        study = replace(study, batches=column(batches))
+    return study.divisions()
 
 
 def count_parts(
@@ -63,7 +72,7 @@ def count_parts(
     found = defaultdict[str, Counter[str]](Counter)
     for part, name in zip(parts, column, strict=True):
         found[part][name] += 1
-    return {part: {name: found[part][name] for name in classes} for part in sorted(found)}
+    return {part: {name: found[part][name] for name in classes} for part in sorted(found, key=natural)}
 
 
 def count_columns(counts: Counts, shares: Shares, column: Sequence[str]) -> dict[str, list[Any]]:

@@ -19,7 +19,6 @@ from stopgrad.classifiers.labels import Ints
 from stopgrad.classifiers.model import Model
 from stopgrad.classifiers.regression import fit_assessed
 from stopgrad.data.usual_names import counted
-from stopgrad.jobs.counts import count_classes
 from stopgrad.jobs.images import EmbeddedImages
 from stopgrad.labels.record.known import KnownLabels
 from stopgrad.stored.run import Run
@@ -94,7 +93,6 @@ def from_fit(
         figures.update(this_table=checking.figures(), classes=checking.with_shares(figures["classes"]))
         columns["class"] = [labels.classes[number] for number in checking.delivered]
         columns["confidence"] = checking.delivered_confidence.round(4).tolist()
-    figures["counts"] = count_classes(embedded, known.group_names, columns["class"], labels.classes)
     sizes = Counter(columns["class"])
     figures["classes"] = [{**one, "images": sizes[one["name"]]} for one in figures["classes"]]
     return Predictions(fit.model, columns, figures, groups=fit.groups, scores=scores, held=fit.held)
@@ -176,8 +174,7 @@ def applied(
         for name in model.classes
     ]
     verdict = "Not measured on these images, since no labels of theirs were used."
-    counts = count_classes(embedded, None, columns["class"], model.classes) if classes else {}
-    figures = {"classes": classes or None, "verdict": verdict, "counts": counts}
+    figures = {"classes": classes or None, "verdict": verdict}
     return Predictions(model, columns, figures, is_new=False, scores=scores)
 
 

@@ -37,6 +37,8 @@ class ImageSource:
     settings: DataSettings
     images: ImageSet
     own: bool
+    folder: Folder | None = None
+    """What subfolders and ``metadata.csv`` say about them, unless they were found for a training."""
 
     @classmethod
     def find(cls, inputs: Inputs) -> "ImageSource":
@@ -53,14 +55,14 @@ class ImageSource:
         inputs = inputs.with_labels_apart()
         with _finding(inputs) as settings:
             record = Record.of_run(inputs.loaded, settings, inputs.labels, writing, inputs.data)
-        return cls(inputs, record.settings, record.images, record.own), record
+        return cls(inputs, record.settings, record.images, record.own, record.folder), record
 
     @classmethod
     def unlabelled(cls, inputs: Inputs) -> "ImageSource":
         """Do `find` without the run's table, which may be gone or about earlier images."""
         with _finding(inputs) as settings:
-            images = Folder.find(settings, has_table=False).images
-        return cls(inputs, settings, images, are_own(inputs.loaded, settings))
+            folder = Folder.find(settings, has_table=False)
+        return cls(inputs, settings, folder.images, are_own(inputs.loaded, settings), folder)
 
     @property
     def run(self) -> Path:

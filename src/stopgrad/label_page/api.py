@@ -387,8 +387,7 @@ def _question(work: Labelling, wanted: Samples) -> tuple[Question, list[str]]:
         counted_classes(known.labels.classes, without)
     if not work.is_complete:
         return Question(None, without), []
-    inside = known.take(pool.rows)
-    divided = samples_of(work.collection(pool), inside.group_names, inside.batches)
+    divided = samples_of(work.collection(pool), known.take(pool.rows))
     ways = [*divided, ALL]
     return Question(wanted.by if wanted.by in ways else main_way(divided), without), ways
 

@@ -71,6 +71,7 @@ class LabelTable:
         classes: those of `Rows`. If all labels are such classes, they stay as they are.
         lineages: those of `Export`.
         is_of_tool: whether a labelling tool has written it. Then no subfolder stands in for its labels.
+        levels: for each column that names samples, such as plate and well, the cell by image.
     """
 
     columns: dict[str, dict[int, str]] = field(default_factory=dict)
@@ -84,6 +85,7 @@ class LabelTable:
     classes: dict[str, str] = field(default_factory=dict)
     lineages: dict[str, tuple[str, ...]] = field(default_factory=dict)
     is_of_tool: bool = False
+    levels: dict[str, dict[int, str]] = field(default_factory=dict)
 
     @property
     def minus_one(self) -> list[int]:
@@ -111,6 +113,12 @@ class LabelTable:
                         f"line {rows.lines[at]}: {some([rows.names[at]])} has the {role} '{some([value])}', "
                         f"but '{some([column[image]])}' in an earlier row; keep one row for each image"
                     )
+
+    def add_level(self, level: str, images: Iterable[int], cells: Sequence[str]) -> None:
+        """Add the `meanings` of a column that names samples."""
+        meant = meanings("group", set(cells))
+        named = ((image, meant[cell]) for image, cell in zip(images, cells, strict=True) if image != MISSING)
+        self.levels.setdefault(level, {}).update(pair for pair in named if pair[1])
 
     def join_sources(self) -> None:
         """Give a label the same meaning in all sources that were added. "-" is a class if any has "+"."""
@@ -152,9 +160,9 @@ class LabelTable:
             return {new: values[old] for old, new in pairs if old in values}
 
         columns = {role: move(column) for role, column in self.columns.items()}
-        return replace(
-            self, columns=columns, measurements=move(self.measurements), blank=move(self.blank), keys={}
-        )
+        levels = {level: move(column) for level, column in self.levels.items()}
+        measurements, blank = move(self.measurements), move(self.blank)
+        return replace(self, columns=columns, levels=levels, measurements=measurements, blank=blank, keys={})
 
 
 def interpret(rows: Rows, kind: str | None, lists: bool = True, one_meaning: bool = True) -> LabelTable:

@@ -55,12 +55,22 @@ def render(content: Content) -> str:
     samples = {way: figure(content, way) for way in content.samples}
     sections = [
         section("classes", "Classes" if content.result["classes"] else "Images by value", _classes(content)),
-        *(section(way, f"Each {way}", drawn) for way, drawn in samples.items() if drawn),
+        *(section(way, f"Each {noun_of(way)}", drawn) for way, drawn in samples.items() if drawn),
         section("accuracy", "Accuracy", _accuracy(content)),
         section("methods", "Methods", _methods(content)),
     ]
     has_charts = any('class="plot"' in drawn for drawn in samples.values())
     return frame(escape(_title(content)), _header(content), sections, has_charts=has_charts)
+
+
+def noun_of(way: str) -> str:
+    """Return what a sample is called in a sentence, for a way to divide the images.
+
+    >>> noun_of("well"), noun_of("level1")
+    ('well', 'folder of level 1')
+    """
+    kind = way.rstrip("0123456789")
+    return way if kind == way else f"{kind.replace('level', 'folder')} of level {way.removeprefix(kind)}"
 
 
 def _title(content: Content) -> str:
@@ -144,8 +154,8 @@ def _shares(content: Content, way: str) -> str:
     if not classes:
         return ""
     reading = (
-        f"The share of each class among the images of a {way}{_without(result)}. The bars are 95 % "
-        f"intervals, which include the classifier's errors. Each panel has its own scale. {SAVE}"
+        f"The share of each class among the images of each {noun_of(way)}{_without(result)}. The bars are "
+        f"95 % intervals, which include the classifier's errors. Each panel has its own scale. {SAVE}"
     )
     drawn = classes[: MOST_POINTS // len(content.samples) // len(samples)]
     parts = [drawn[start : start + PANELS] for start in range(0, len(drawn), PANELS)]
@@ -156,7 +166,7 @@ def _shares(content: Content, way: str) -> str:
     if len(samples) * len(classes) > MOST_CELLS:
         shown = f"The figures show {len(drawn):,} of {len(classes):,} classes. " * (drawn != classes)
         return page + note(f"{shown}stopgrad classify --counts writes all the numbers to a table.")
-    head = [way, "images", "labelled", *map(escape, classes)]
+    head = [noun_of(way), "images", "labelled", *map(escape, classes)]
     rows = [
         [escape(name), f"{one['images']:,}", f"{one['labels']:,}", *(_share(one, kind) for kind in classes)]
         for name, one in samples.items()
@@ -184,7 +194,7 @@ def _values(content: Content, way: str) -> str:
     if not 1 < len(samples) <= MOST_CELLS:
         return ""
     reading = (
-        f"The predicted values in each {way}: their median, quartiles, and 5th and 95th percentile. "
+        f"The predicted values in each {noun_of(way)}: their median, quartiles, and 5th and 95th percentile. "
         f"This is their spread, not an interval of the error. {SAVE}"
     )
     return panel("", value_boxes(samples, content.result["question"] or "value"), reading, width=720)

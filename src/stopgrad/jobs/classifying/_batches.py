@@ -9,7 +9,6 @@ from stopgrad._utils.progress import phase
 from stopgrad.classifiers.batches import Examples, batch_figures
 from stopgrad.classifiers.labels import Labels, lots_of
 from stopgrad.embedding.on_demand import FolderVectors
-from stopgrad.jobs.counts import count_parts
 from stopgrad.jobs.fitting import Predictions
 from stopgrad.jobs.images import EmbeddedImages, ImageSource
 from stopgrad.labels.batches import no_batches
@@ -42,7 +41,7 @@ def _in_full(examples: Examples, embedded: EmbeddedImages, batches: list[str | N
 def compare_batches(
     embedded: EmbeddedImages, predictions: Predictions, known: KnownLabels | None, notes: list[str]
 ) -> None:
-    """Add the batches to the table, the counts and the figures. A saved classifier has nothing ``known``."""
+    """Add the batches to the table and the figures. A saved classifier has nothing ``known``."""
     source, predictions.figures["batches"] = embedded.source, None
     if known is None:
         batches = list(map(batches_of(source.images).get, embedded.rows.tolist()))
@@ -61,6 +60,3 @@ def compare_batches(
     with phase("Comparing the batches", kept=False):
         predictions.figures["batches"] = batch_figures(examples, batches)
     predictions.columns["batch"] = batches
-    if classes := predictions.model.classes:
-        names = [name or "" for name in batches]
-        predictions.figures["counts"]["batch"] = count_parts(names, predictions.columns["class"], classes)

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from stopgrad.data.tiles.store import map_columns_last
+from stopgrad.jobs.counts import samples_of
 from stopgrad.jobs.fitting import DOUBTFUL, FIGURES, UNFAMILIAR, UNREADABLE, Predictions, figure_notes
 from stopgrad.jobs.images import EmbeddedImages
 from stopgrad.jobs.model_metadata import ModelMetadata
@@ -30,11 +31,19 @@ class Classification:
     """Whether a shift has cost the table confidence, or its intervals."""
 
     @cached_property
+    def samples(self) -> dict[str, list[str]]:
+        """The sample of each image, in each way that divides them."""
+        return samples_of(self.embedded, self.known, self.predictions.model.classes)
+
+    @cached_property
     def table(self) -> dict[str, list[Any]]:
         """The columns, with a row for each image that could be read."""
         table = {"id": self.embedded.ids, **self.embedded.positions, **self.predictions.columns}
         if self.known is not None and any(groups := self.known.group_column()):
             table["group"] = [name or None for name in groups]  # in case the table is given back as labels
+            names = [name or "" for name in self.known.group_names or ()]
+            if (paths := self.samples.get("group", names)) != names:
+                table["group_path"] = [path or None for path in paths]
         return map_columns_last(table)
 
     @cached_property
@@ -64,7 +73,6 @@ class Classification:
             "shift": None,
             "aligned": False,
             "confusions": [],
-            "counts": {},
             **predictions.figures,
             "unfamiliar": flags[UNFAMILIAR],
             "doubtful": flags[DOUBTFUL],

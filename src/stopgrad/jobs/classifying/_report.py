@@ -8,6 +8,7 @@ from typing import Any
 
 import numpy as np
 
+from stopgrad._utils.order import natural
 from stopgrad.classifiers.labels import AUDITED, CHOSEN, CONFIRMED, DIRECTED, GIVEN, RANDOM, Ints, lots_of
 from stopgrad.classifiers.trust import is_untested, untested_note
 from stopgrad.data.finding.data_names import path_of
@@ -15,10 +16,10 @@ from stopgrad.data.sources.objects import PYTHON
 from stopgrad.data.thumbnails import small_jpegs
 from stopgrad.data.usual_names import counted
 from stopgrad.jobs.classifying._classification import Classification
-from stopgrad.jobs.counts import WAYS, samples_of
+from stopgrad.jobs.counts import WAYS
 from stopgrad.jobs.provenance import Provenance, last_name
 from stopgrad.methods.citations import Citations, reference
-from stopgrad.report.classified import LABELLED, Content, Picture, Sheet, render
+from stopgrad.report.classified import LABELLED, Content, Picture, Sheet, noun_of, render
 from stopgrad.stored.run import Run
 from stopgrad.version import VERSION
 
@@ -44,7 +45,7 @@ def report_of(result: Classification) -> str:
     caveats = result.caveats + (
         [untested_note(model)] if is_untested(model) and not entries["fitted"] else []
     )
-    methods = " ".join(_methods(result, entries, " and ".join(samples), cited))
+    methods = " ".join(_methods(result, entries, " and ".join(map(noun_of, samples)), cited))
     name = last_name(path_of(settings) or settings.name)
     if settings.name.partition(":")[0] == PYTHON:
         name = "Images from Python"
@@ -55,14 +56,13 @@ def report_of(result: Classification) -> str:
 
 def _samples(result: Classification) -> dict[str, dict[str, list[float]]]:
     """Return the different ways to divide the images, with the values of each sample, if any."""
-    table = result.table
-    ways = samples_of(result.embedded, table.get("group"), table.get("batch"))
+    table, ways = result.table, dict(result.samples)
     if "file" in table and len(set(ways.get("group", ()))) >= len(set(table["file"])):
         del ways["group"]  # scenes, or blocks of their tiles
     shown: dict[str, dict[str, list[float]]] = {}
-    for way in sorted(ways, key=WAYS.index):
+    for way in dict.fromkeys([*(way for way in WAYS if way in ways), *ways]):
         if ways[way] not in (table.get("class"), *(ways[other] for other in shown)):
-            shown[way] = {name: [] for name in sorted(set(ways[way]))}
+            shown[way] = {name: [] for name in sorted(set(ways[way]), key=natural)}
             for name, value in zip(ways[way], table.get("value", ()), strict=False):
                 shown[way][name] += [] if value is None else [value]
     return shown

@@ -34,7 +34,7 @@ class Classified(TableResult):
     scored_on: str | None
     """Whether recall and confusions come from the "random" sample or from "given" labels."""
     counts: Counts
-    """The images of each class in each "subfolder", "scene", "group" and "batch", if there are several."""
+    """The images of each class in each "subfolder", "scene", "group", "batch", and level such as "well"."""
     shares: Shares
     """For the same samples, and for "all": each class's ``share``, and its interval ``low`` to ``high``."""
     without: list[str]

@@ -89,7 +89,7 @@ def classify(
         flag_cut_off(embedded, predictions)
         note_wrong_guesses(result)
         compare_batches(embedded, predictions, known, result.notes)
-        add_shares(embedded, predictions, known, without, however_many=bool(counts or outputs.report))
+        add_shares(result, without, however_many=bool(counts or outputs.report))
 
         if predictions.is_new:
             keep(result)

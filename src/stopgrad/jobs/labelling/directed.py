@@ -1,13 +1,12 @@
 """`stopgrad label --directed`: ask for random images of the samples whose shares are least certain."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 
-import numpy as np
-
-from stopgrad.classifiers.sample import as_drawn_in
-from stopgrad.classifiers.sample_shares import draw_directed
+from stopgrad.classifiers.sample_shares import draw_directed, numbered
 from stopgrad.errors import UsageError
-from stopgrad.jobs.classifying.shares import estimated
+from stopgrad.jobs.classifying._guesses import flag_cut_off
+from stopgrad.jobs.classifying.shares import estimated, names_of
 from stopgrad.jobs.counts import ALL, Shares, main_way, samples_of
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inference import inference_for
@@ -22,13 +21,13 @@ def next_directed(
     known = record.read()
     if known.values is not None or len(known.labels.classes) < 2:
         raise UsageError("--directed: needs labels of two classes or more; begin with --suggest 30")
-    embedded, predictions = inference_for(source).fit(known)
+    embedded, predictions = inference_for(source).fit(replace(known, audit=record.audit()))
+    flag_cut_off(embedded, predictions)
     known = known.take(embedded.rows)
-    ways = {**samples_of(embedded, known.group_names, known.batches), ALL: [""] * len(embedded.ids)}
+    ways = {**samples_of(embedded, known), ALL: [""] * len(embedded.ids)}
     if (by := by or main_way(ways)) not in ways:
         raise UsageError(f"--by {by}: these images have no such samples; choose from {', '.join(ways)}")
-    names, samples = np.unique(ways[by], return_inverse=True)
-    labels = as_drawn_in(samples, known.labels, known.lots)
-    shares = estimated(predictions, labels, samples, without)
+    names, samples = numbered(ways[by])
+    labels, shares = estimated(predictions, known, names, samples, names_of(without))
     rows = draw_directed(labels, known.lots, samples, shares, count)
-    return embedded.rows[rows].tolist(), {by: shares.named(labels, samples, names.tolist())}
+    return embedded.rows[rows].tolist(), {by: shares.named(labels, samples, names)}

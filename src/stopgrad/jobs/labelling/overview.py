@@ -12,7 +12,7 @@ from stopgrad.classifiers.earlier import prior_of
 from stopgrad.classifiers.held_out import HeldOut, hold_out
 from stopgrad.classifiers.model import lead
 from stopgrad.classifiers.neighbours import nearest
-from stopgrad.jobs.counts import divisions, main_way
+from stopgrad.jobs.counts import main_way
 from stopgrad.jobs.labelling._pool import Pool
 from stopgrad.jobs.labelling._preview import can_fit
 from stopgrad.labels.record.known import KnownLabels
@@ -87,5 +87,5 @@ def sample_names(record: Record) -> list[str]:
     """Return the sample of each image of the folder, as in the shares of `classify`; "" if there are none."""
     known, ids = record.read(), record.ids
     scenes = np.asarray(record.images.part.positions(np.arange(len(ids))).get("file", [])).tolist()
-    ways = divisions(ids, scenes, known.group_names, known.batches)
+    ways = known.study(scenes or ids, record.settings).divisions()
     return ways.get(main_way(ways), [""] * len(ids))

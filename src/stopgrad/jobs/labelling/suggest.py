@@ -79,8 +79,8 @@ def suggest(
         accuracy: such as 99. From 40 labels on, ask for the likeliest errors, and then for an ``audit`` of
             random images, until ``this_table`` is shown to have so many percent right.
         directed: number of random images to add from the samples whose ``shares`` have the widest intervals.
-        by: what these samples are: "group", "scene", "subfolder" or "batch". By default the first of
-            these that divides the images.
+        by: what these samples are: "group", "scene", "subfolder", "batch", or another level of
+            ``shares``, such as "well". By default the first of these that divides the images.
         without: classes that these shares leave out, as for `classify`.
 
     Returns:

@@ -64,7 +64,7 @@ def with_labels(found: Found, folder: ImageFolders, settings: DataSettings) -> F
         table.columns.pop("group", None)
     paths = () if isinstance(store, Tiles) else folder.index.store.paths
     labelled = with_copies(found.labelled(table, of_paths), paths, settings)
-    return replace(labelled, batches=_batches(found, folder, table, settings))
+    return replace(labelled, batches=_batches(found, folder, table, settings), tables=folder.index.tables)
 
 
 def _without_false_classes(folder: ImageFolders, settings: DataSettings) -> Layout:

@@ -1,6 +1,7 @@
 """The images of a record, with what subfolders, file headers and ``metadata.csv`` say about them."""
 
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cached_property
 
@@ -8,15 +9,20 @@ import numpy as np
 
 from stopgrad.classifiers.labels import Ints, Mask
 from stopgrad.data.assemble import Found, grouped
+from stopgrad.data.files.stores import Files
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.settings import NONE
 from stopgrad.data.sources import AllImages, DataSettings, load_all
 from stopgrad.data.sources.objects import names_objects
 from stopgrad.data.splits.scenes import with_scenes
 from stopgrad.data.tiles.grid import file_of
+from stopgrad.data.tiles.store import Tiles
 from stopgrad.embedding.images import ImageSet, is_listed
 from stopgrad.errors import ReadFailure, UsageError
-from stopgrad.labels.folders.folder_tables import without_label_rasters
+from stopgrad.labels.batches import batches_in_paths
+from stopgrad.labels.folders.folder_tables import table_of, without_label_rasters
+from stopgrad.labels.interpreter import LabelTable
+from stopgrad.labels.tables.table_columns import ONLY_SAMPLES
 from stopgrad.labels.tracking.lines import Line
 from stopgrad.runs.images import without_columns
 
@@ -91,6 +97,34 @@ class Folder:
     def batches(self) -> dict[int, str]:
         """The batch by row."""
         return batches_of(self.images)
+
+    @cached_property
+    def levels(self) -> dict[str, dict[int, str]]:
+        """The columns of ``metadata.csv`` that name samples, by row."""
+        return {level: self._by_row(cells) for level, cells in self._metadata(ONLY_SAMPLES).levels.items()}
+
+    def column(self, heading: str) -> dict[int, str]:
+        """Return any column of ``metadata.csv`` by row."""
+        return self._by_row(self._metadata(heading).columns.get("batch", {}))
+
+    def batches_in_paths(self, settings: DataSettings) -> dict[int, str]:
+        """Return the batches by row that other settings find in the paths."""
+        return self._by_row(batches_in_paths(self.images.part.store, self._rows.tolist(), settings))
+
+    def _metadata(self, batch: str) -> LabelTable:
+        if self.found is None or not self.found.tables or self.settings.labels == NONE:
+            return LabelTable()
+        bare = self.settings.but(labels=None, image=None, label=None, group=None, batch=batch)
+        store, tables = self.found.store, self.found.tables
+        with suppress(UsageError):  # a run that has a table of its own does without this one
+            if isinstance(store, Tiles):
+                return table_of(store.files, tables, sorted(set(store.scene.tolist())), bare, store)
+            if isinstance(store, Files):
+                return table_of(store, tables, sorted(self._rows.tolist()), bare)
+        return LabelTable()
+
+    def _by_row(self, cells: Mapping[int, str]) -> dict[int, str]:
+        return {row: cells[at] for row, at in enumerate(self._rows.tolist()) if at in cells}
 
     def without_scenes(self, groups: dict[int, str]) -> dict[int, str]:
         """Return the groups that are not just a tile's scene or block."""

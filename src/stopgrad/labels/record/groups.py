@@ -1,4 +1,4 @@
-"""The groups and batches of a folder's images, from all sources that name any."""
+"""The groups, batches and samples of a folder's images, from all sources that name any."""
 
 from stopgrad.classifiers.labels import Ints
 from stopgrad.data.settings import NONE
@@ -46,14 +46,22 @@ def names_in(groupings: list[Grouping]) -> Grouping:
     return {row: name for grouping in groupings for row, name in grouping.items()}
 
 
-def batches_in(finder: Finder, layers: Layers, of_run: Grouping) -> Grouping:
+def batches_in(finder: Finder, layers: Layers, of_run: Said | None) -> Grouping:
     """Return the batches. Those ``of_run`` hold where no table names one."""
-    named = finder.folder.batches | of_run
+    named = dict(finder.folder.batches)
     if not finder.folder.settings.batch_column:
         return named
-    for said in _said(layers):
+    for said in filter(None, (of_run, *_said(layers))):
         named |= {row: line.batch for row, line in said.lines.items() if line.batch}
     return one_spelling("batch", named, [])
+
+
+def levels_in(finder: Finder, layers: Layers, of_run: Said | None) -> dict[str, Grouping]:
+    """Return the columns that name samples, such as plate and well. A later table overrules earlier ones."""
+    levels = dict(finder.folder.levels)
+    for said in filter(None, (of_run, *_said(layers))):
+        levels |= {level: levels.get(level, {}) | cells for level, cells in said.levels.items()}
+    return {level: one_spelling("group", cells, []) for level, cells in levels.items()}
 
 
 def _named_groupings(finder: Finder, layers: Layers) -> list[Grouping]:

@@ -1,7 +1,7 @@
 """All that is known about the labels of N images at one moment."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 import numpy as np
 import torch
@@ -13,7 +13,9 @@ from torch import Tensor
 from stopgrad.classifiers.audit import Audit
 from stopgrad.classifiers.earlier import UNDISCLOSED, added_to
 from stopgrad.classifiers.labels import Earlier, Ints, Labels, Mask
+from stopgrad.data.settings import DataSettings
 from stopgrad.labels.interpreter import meanings, same
+from stopgrad.labels.samples import Study
 
 
 @dataclass(frozen=True, eq=False)
@@ -33,6 +35,7 @@ class KnownLabels:
         notes: what a user should know.
         batches: the lab or plate of each image, if it has one; None without batches.
         audit: that of the table, where it has been read; see `Record.audit`.
+        levels: the columns that name samples, such as plate and well; "" where an image has no cell.
     """
 
     labels: Labels
@@ -47,6 +50,7 @@ class KnownLabels:
     notes: tuple[str, ...]
     batches: list[str | None] | None = None
     audit: Audit | None = None
+    levels: dict[str, list[str]] = field(default_factory=dict)
 
     def added_to(self, earlier: Earlier | None, whatever_classes: bool = False) -> "KnownLabels":
         """Return the same on top of the labels of other images, unless these answer another question."""
@@ -64,6 +68,12 @@ class KnownLabels:
         elif self.group_names and not earlier.groups:
             note += "; the earlier ones name no groups, and are taken to be of others"
         return replace(self, labels=labels, notes=(*self.notes, note))
+
+    def study(self, files: list[str], settings: DataSettings) -> Study:
+        """Return where the images, which are of these ``files`` (N,), come from."""
+        groups, batches = ([name or "" for name in one or ()] for one in (self.group_names, self.batches))
+        labels = np.array([*self.labels.classes, ""], object)[self.labels.index].tolist()
+        return Study(files, settings, groups, batches, self.levels, self.labels.classes, labels)
 
     def group_column(self) -> list[str]:
         """Name each group after its first image's. They are numbered if a table would misread these names."""
@@ -94,6 +104,7 @@ class KnownLabels:
             group_names=None if self.group_names is None else [self.group_names[row] for row in rows],
             batches=None if self.batches is None else [self.batches[row] for row in rows],
             audit=self.audit and self.audit.take(rows),
+            levels={level: [cells[row] for row in rows] for level, cells in self.levels.items()},
             lots=self.lots[rows],
             later=self.later[rows],
             learned=self.learned[rows],

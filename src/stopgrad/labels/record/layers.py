@@ -20,7 +20,7 @@ from stopgrad.labels.tables.label_table import GIVEN
 from stopgrad.labels.tables.sheet import is_new
 from stopgrad.labels.tables.spreadsheet import GivenTable
 from stopgrad.labels.tracking.history import History, Origin, folder_beside
-from stopgrad.labels.tracking.table import Scope, Table, about_replaced
+from stopgrad.labels.tracking.table import Said, Scope, Table, about_replaced
 from stopgrad.runs.images import without_columns
 from stopgrad.stored.links import Link, pure
 
@@ -211,12 +211,13 @@ class Finder:
         """Return where the table of the run's settings is, if they name one."""
         return None if (name := self.folder.settings.labels) in (None, NONE) else self._place(str(name))
 
-    def batches_of_the_run(self) -> dict[int, str]:
-        """Return the batches in the run's table, which hold for other labels too. It may be gone."""
+    def said_by_the_run(self, layers: Layers) -> Said | None:
+        """Read the run's table, whose batches and samples hold for other labels too. It may be gone."""
         with suppress(UsageError):
-            if self.folder.settings.batch_column and (table := self.of_the_run(tracked=False)):
-                return {row: line.batch for row, line in table.read().lines.items() if line.batch}
-        return {}
+            is_read = any(one.is_at(self.place_of_run()) for one in (*layers.for_groups, *layers.tables))
+            if (self.folder.settings.batch_column or not is_read) and (table := self.of_the_run(False)):
+                return table.read()
+        return None
 
     def table(
         self, place: Place, strict: bool = False, tracked: bool = True, given: GivenTable | None = None,

@@ -38,7 +38,7 @@ from stopgrad.labels.record import sharing
 from stopgrad.labels.record.audit_file import AuditFiles
 from stopgrad.labels.record.defaults import Defaults, is_copy
 from stopgrad.labels.record.folder import Folder
-from stopgrad.labels.record.groups import add_groups_of_run, batches_in, groupings_of, names_in
+from stopgrad.labels.record.groups import add_groups_of_run, batches_in, groupings_of, levels_in, names_in
 from stopgrad.labels.record.known import KnownLabels, joined
 from stopgrad.labels.record.layers import Finder, Layers, columns_of
 from stopgrad.labels.record.lots import Draw
@@ -93,7 +93,7 @@ class Record:
         self._continued = self._sources()
         sharing.back_up(self._places)
         add_groups_of_run(self.finder, self._layers)
-        self._batches_of_run = self.finder.batches_of_the_run()
+        self._of_run = self.finder.said_by_the_run(self._layers)
         self._draw, self._draw_is_saved = self._read_draw(), False
         self._keep_draw()
         self._learned = self._learned_by(loaded)
@@ -403,7 +403,8 @@ class Record:
         groupings = groupings_of(
             self.finder, self._layers, labels.index if values is None else np.full(count, -1)
         )
-        batches = batches_in(self.finder, self._layers, self._batches_of_run)
+        batches = batches_in(self.finder, self._layers, self._of_run)
+        levels = levels_in(self.finder, self._layers, self._of_run)
         learned = inherited = np.zeros(count, bool)
         if self._learned is not None:
             learned, inherited = self._learned.among(labels.known)
@@ -414,6 +415,7 @@ class Record:
             groups=torch.from_numpy(joined(groupings, count)) if groupings else None,
             group_names=list(map(names_in(groupings).get, range(count))) if groupings else None,
             batches=list(map(batches.get, range(count))) if batches else None,
+            levels={level: [cells.get(row, "") for row in range(count)] for level, cells in levels.items()},
             lots=self._draw.lots,
             later=self._draw.later,
             learned=learned,

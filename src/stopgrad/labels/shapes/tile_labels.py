@@ -71,6 +71,7 @@ def table_for_tiles(
         role: by_tile(values, mixed if role == "label" else ()) for role, values in table.columns.items()
     }
     table.measurements = by_tile(table.measurements, mixed)
+    table.levels = {level: by_tile(values, ()) for level, values in table.levels.items()}
     # a label on the map holds for its place, whichever scene shows that
     on_map = bool(table.shapes) and all(one.system not in (PIXELS, MICRONS) for one in table.shapes.values())
     table.keys = {} if on_map else _ids(tiles, chain(*table.columns.values(), table.measurements))

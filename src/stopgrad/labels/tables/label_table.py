@@ -22,6 +22,7 @@ from stopgrad.data.usual_names import counted, some
 from stopgrad.errors import ReadFailure, UsageError
 from stopgrad.labels.interpreter import LabelTable, Rows, plural
 from stopgrad.labels.label_kinds import are_measurements
+from stopgrad.labels.samples import level_columns
 from stopgrad.labels.shapes.positions import (
     ANY_SCENE,
     MICRONS,
@@ -243,7 +244,7 @@ class _Reader:
             own.columns["group"] = {at: printable(folders[at]) for at in (*labels, *own.minus_one)}
             notes.append("each of these folders stays in one split (see data.group)")
         own = own.moved([(at, image) for at, folder in enumerate(folders) for image in members[folder]])
-        table.columns, table.blank = own.columns, own.blank
+        table.columns, table.blank, table.levels = own.columns, own.blank, own.levels
         table.title, table.rows_without_file = own.title, own.rows_without_file
         return notes
 
@@ -266,6 +267,9 @@ def _add(
         columns.places["asked"] = keys.index("asked")
     lines, notes = array("q"), columns.notes
     values: dict[str, list[str]] = {role: [] for role in (*columns.places, *columns.marks)}
+    taken = (columns.places["image"], columns.places.get("label"), *columns.marks.get("label", ()))
+    of_levels = {level: at for level, at in level_columns(keys).items() if at not in taken}
+    levels: dict[str, list[str]] = {level: [] for level in of_levels}
     for line, cells in rows:
         if cells == header:  # of tables that were joined
             continue
@@ -273,6 +277,8 @@ def _add(
         if header and any(cells[len(header) :]) and any(map(files.knows, cells)):
             raise UsageError(f"line {line}: more cells than headings; put text with a separator in quotes")
         lines.append(line)
+        for level, at in of_levels.items():
+            levels[level].append(sys.intern(cells[at]) if at < len(cells) else "")
         for role, cell in own.items():
             if "\n" in cell or "\r" in cell:
                 raise UsageError(f"line {line}: the {role} has a line break; is a quotation mark missing?")
@@ -306,6 +312,8 @@ def _add(
     table.keys.update((row, name) for row, name in zip(images, names, strict=True) if row != MISSING)
     title = columns.titles[columns.places["label"]] if "label" in columns.places else "category"
     table.add(Rows(images, values, title, names=names, lines=lines), settings.options.one_meaning)
+    for level, cells in levels.items():
+        table.add_level(level, images, cells)
     return notes
 
 

@@ -13,6 +13,7 @@ from stopgrad.data.tiles.grid import parsed
 from stopgrad.data.usual_names import GROUPS, LABELS, SPLITS, names_prediction, some, splits_among, words
 from stopgrad.errors import UsageError
 from stopgrad.labels.interpreter import EMPTY, meanings, plain, same
+from stopgrad.labels.samples import level_columns
 from stopgrad.labels.shapes.positions import Positions, find_positions, is_number
 from stopgrad.labels.tables.match_files import FileNames
 from stopgrad.labels.tables.spreadsheet import Row
@@ -29,6 +30,8 @@ HEADINGS = {
     "group": tuple(name + end for name in ("group", *GROUPS) for end in ("", "s", "id", "name", "number")),
 }  # fmt: skip
 """The usual headings of each column, the most certain first, without case, spaces and punctuation."""
+ONLY_SAMPLES = "only samples"
+"""As ``data.batch``, it lets a table without labels be read for the columns that name samples."""
 _FOLDERS = {"folder", "foldername", "subfolder", "dir", "directory", "relativepath", "path", "pathname"}
 _BOOKKEEPING = {"asked", "annotationid", "annotator", "createdat", "updatedat", "leadtime"}
 """Columns that `stopgrad label` and Label Studio add."""
@@ -473,7 +476,7 @@ class _SearchWithNames(_RoleSearch):
 
     def guess_labels(self) -> None:
         """Find the labels if no column has a usual heading."""
-        if "label" in self.places:
+        if "label" in self.places or self.settings.batch == ONLY_SAMPLES:
             return
         asked, is_new = self.settings.labels is not None, self.settings.options.more_columns
         left = (self.left() or self.free()) if is_new else self.free()
@@ -518,7 +521,8 @@ class _SearchWithNames(_RoleSearch):
             twins = (other for other, title in enumerate(self.titles) if title == self.titles[at] != "")
             if any(self.cells[other] != self.cells[at] for other in twins):
                 raise UsageError(f"has two columns called '{self.titles[at]}'; rename one")
-        if "label" in (*self.places, *self.marks) and (left := self.left()):
+        left = [at for at in self.left() if at not in level_columns(self.keys).values()]
+        if "label" in (*self.places, *self.marks) and left:
             grouped = "group" in self.places or self.settings.group is not None
             advice = "" if grouped else "; data.group can name one of them"
             self.notes.append(f"columns not used: {some(self.titles[at] for at in left)}{advice}")

@@ -16,6 +16,7 @@ from stopgrad.data.usual_names import some
 from stopgrad.errors import UsageError
 from stopgrad.labels.folders.folder_tables import table_of
 from stopgrad.labels.interpreter import LabelTable, Rows, grade_of, interpret, meanings, same
+from stopgrad.labels.samples import level_columns
 from stopgrad.labels.shapes.shape_labels import POLYGON
 from stopgrad.labels.tables.sheet import Sheet, as_text
 from stopgrad.labels.tables.spreadsheet import GivenTable, clean
@@ -52,10 +53,11 @@ class Line(NamedTuple):
 
 
 class Lines(NamedTuple):
-    """What a table means, and a line for each of its rows."""
+    """What a table means, a line for each of its rows, and the id that each row stands for."""
 
     table: LabelTable
     lines: list[Line]
+    names: Mapping[int, str]
 
 
 def of_sheet(
@@ -95,7 +97,9 @@ def of_sheet(
         label = line.label if line.value is None else own["label"]
         how = SKIPPED if asked[at] and own["label"] and not label else asked[at]  # an answer such as ?
         lines.append(line._replace(label=label, asked=how, at=at))
-    return Lines(table, lines)
+    for level, at in level_columns(sheet.headings).items():
+        table.add_level(level, body, [own.get(sheet.headings[at], "") for own in body.values()])
+    return Lines(table, lines, names)
 
 
 def of_any_table(
@@ -113,7 +117,7 @@ def of_any_table(
         table = table_of(Files(contents.root, names.values()), given or (), list(names), settings)
         keys = table.keys
     rows = sorted(names.keys() & set(chain(*table.columns.values(), table.measurements)))
-    return Lines(table, [_line(table, row, keys.get(row, ""), names[row]) for row in rows])
+    return Lines(table, [_line(table, row, keys.get(row, ""), names[row]) for row in rows], names)
 
 
 def _line(table: LabelTable, row: int, key: str, name: str) -> Line:

@@ -72,6 +72,7 @@ class Said:
     Attributes:
         disputed: the page's answer for the rows that an editor has changed too.
         restored: what the file has in the rows whose label was put back; None if it lacks nothing.
+        levels: those of `LabelTable`, by row.
     """
 
     lines: dict[int, Line]
@@ -83,6 +84,7 @@ class Said:
     placed: Placed
     history: History
     sheet: Sheet | None
+    levels: dict[str, dict[int, str]]
 
     @property
     def question(self) -> str:
@@ -313,7 +315,20 @@ class Table:
         disputed = {row: line for row, (*_, line) in placer.place(answers, history).lines.items()}
         notes = [*found.table.notes, *self._notes(placed, history)]
         unknown = found.table.rows_without_file + len(placed.missing) + len(placed.replaced)
-        return Said(lines, disputed, restored, found.table, notes, unknown, placed, history, sheet)
+        levels = self._levels(found, lines)
+        return Said(lines, disputed, restored, found.table, notes, unknown, placed, history, sheet, levels)
+
+    def _levels(self, found: Lines, lines: Mapping[int, Line]) -> dict[str, dict[int, str]]:
+        """Return the columns of samples by row. An image without a line of its own is found by its name."""
+        if not found.table.levels:
+            return {}
+        row_of = self._scope.contents.row_of
+        places = {row_of[name]: at for at, name in found.names.items() if name in row_of}
+        places |= {row: line.row for row, line in lines.items()}
+        return {
+            level: {row: cells[at] for row, at in places.items() if at in cells}
+            for level, cells in found.table.levels.items()
+        }
 
     def _bytes_of(self, file: Place) -> bytes:
         """Return what shows whether a file must be parsed again before writing. Its time is too coarse."""
