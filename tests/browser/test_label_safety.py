@@ -138,6 +138,21 @@ def until(page, condition):
     pytest.fail("the state was not reached")
 
 
+def test_unsure_has_a_key_and_is_no_class_when_it_is_typed(start):
+    labels, page = give(), start()
+    unsure = [shown(page)]
+    press(page, "?")
+    unsure += type_name(page, "not sure")
+    assert (table(), sorted(keys(page).values())) == (labels, sorted(KINDS))
+    assert [(row["id"], row["asked"]) for row in rows()[15:]] == [(image, "skipped") for image in unsure]
+    page = start("search?id=000.png", height=1000)
+    unsure.append(next(iter(ticks(page))))
+    page.locator(f".tiles input[value='{unsure[-1]}']").check()
+    press(page, "?")
+    result = sg.classify("run", labels=FILE, quiet=True).table
+    assert set(result["id"][result["flag"] == "unsure"]) == set(unsure)
+
+
 def test_a_spreadsheets_save_is_merged_and_only_a_row_that_both_changed_is_asked_about(start):
     labels, page = give(), start()
     copy = rows()
@@ -573,7 +588,7 @@ class Person:
     def skip(self):
         visit(self.page, "One by one")
         image = shown(self.page)
-        self.push(self.page.get_by_role("button", name="Skip", exact=True), SKIP)
+        self.push(self.page.get_by_role("button", name="Unsure, skip", exact=True), SKIP)
         self.gave({image: ""})
 
     def confirm_a_grid(self):

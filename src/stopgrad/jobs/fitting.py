@@ -23,7 +23,7 @@ from stopgrad.jobs.images import EmbeddedImages
 from stopgrad.labels.record.known import KnownLabels
 from stopgrad.stored.run import Run
 
-UNFAMILIAR, DOUBTFUL, UNREADABLE = "unfamiliar", "doubtful label", "unreadable"
+UNFAMILIAR, DOUBTFUL, UNREADABLE, UNSURE = "unfamiliar", "doubtful label", "unreadable", "unsure"
 """The values of the column ``flag``."""
 FIGURES = (
     "classes", "accuracy", "headline", "random_needed", "new_groups", "cross_validated", "scored_on",

@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
+from stopgrad.data.settings import DataSettings
 from stopgrad.data.usual_names import UNLABELLED, core, counted, some, splits_among
 from stopgrad.errors import UsageError
 from stopgrad.labels.label_kinds import (
@@ -21,6 +22,8 @@ from stopgrad.labels.label_kinds import (
 )
 from stopgrad.labels.shapes.positions import Shape
 from stopgrad.labels.tables.match_files import MISSING
+from stopgrad.labels.typed import class_key, is_doubt, slips, usual_spellings
+from stopgrad.stored.answers import SKIPPED
 
 EMPTY = UNLABELLED | {"", "na", "n/a", "#n/a", "<na>", "nan", "null", "\\n", "?", "-", "–", "—", "{}", "[]"}
 """Cells that stand for no value. "none" and "unknown" are often classes."""
@@ -127,20 +130,29 @@ class LabelTable:
         self.columns["label"] = {image: meant[cell] for image, cell in cells.items() if meant[cell]}
         self.blank = {image: cell for image, cell in cells.items() if not meant[cell]}
 
-    def finish(self, kind: str | None, lists: bool = True, answers: Collection[int] = ()) -> None:
+    def finish(
+        self,
+        kind: str | None,
+        lists: bool = True,
+        answers: Collection[int] = (),
+        typed: DataSettings | None = None,
+    ) -> None:
         """Decide what only all rows together can tell; `UsageError` for measurements that are unclear.
 
         Args:
             kind: as ``data.label_kind``; None takes every cell for a class.
             lists: whether a cell may hold several labels.
             answers: as in `Rows`.
+            typed: the settings, if a person may have typed the labels. Doubts and slips are then no classes.
         """
         labels, first_note = self.columns.get("label", {}), len(self.notes)
         are_open = kind == "measurements" or not set(labels.values()) <= set(self.classes.values())
         for role in ("label", "group", "batch"):
             if role in self.columns and (are_open or role != "label"):
                 self.columns[role] = one_spelling(role, self.columns[role], self.notes)
-        if labels and are_open and kind is not None:
+        if typed is not None and typed.options.one_meaning and "label" in self.columns:
+            _take_typed(self, typed, lists)
+        if self.columns.get("label") and are_open and kind is not None:
             _take_measurements(self, kind)
             if lists:
                 _resolve_lists(self, as_classes=kind == "classes")
@@ -165,7 +177,13 @@ class LabelTable:
         return replace(self, columns=columns, levels=levels, measurements=measurements, blank=blank, keys={})
 
 
-def interpret(rows: Rows, kind: str | None, lists: bool = True, one_meaning: bool = True) -> LabelTable:
+def interpret(
+    rows: Rows,
+    kind: str | None,
+    lists: bool = True,
+    one_meaning: bool = True,
+    typed: DataSettings | None = None,
+) -> LabelTable:
     """Return what the rows of one source mean. For the other arguments see `LabelTable` and `meanings`.
 
     >>> table = interpret(Rows(range(4), {"label": ["cat", "NA", "Cat", "cat"]}), "auto")
@@ -174,7 +192,7 @@ def interpret(rows: Rows, kind: str | None, lists: bool = True, one_meaning: boo
     """
     table = LabelTable()
     table.add(rows, one_meaning)
-    table.finish(kind, lists, rows.answers)
+    table.finish(kind, lists, rows.answers, typed)
     return table
 
 
@@ -243,6 +261,33 @@ def grade_of(cell: str, others: Iterable[str]) -> str:
     if _MINUS_ONE.fullmatch(cell) and all(map(_GRADE.fullmatch, others)):
         return "-1"
     return "-" if cell == "-" and any(other.endswith("+") for other in others) else ""
+
+
+def _take_typed(table: LabelTable, settings: DataSettings, lists: bool) -> None:
+    """Give stray spellings their class, and mark the images in doubt as skipped. A run keeps its classes."""
+    labels, literal, kept = table.columns["label"], settings.label_kind == "classes", settings.opened.splits
+    defined, counts = {*table.classes.values(), *(kept.labels if kept else ())}, Counter(labels.values())
+    if usual := usual_spellings(counts, defined):
+        labels = table.columns["label"] = {row: usual.get(cell, cell) for row, cell in labels.items()}
+        merged, counts = (f"'{cell}' as '{name}'" for cell, name in usual.items()), Counter(labels.values())
+        table.notes.append(f"labels that differ only in punctuation or form are one: read {some(merged)}")
+    classes = set(map(class_key, counts))
+    doubts = {cell for cell in counts if cell not in defined and is_doubt(cell, classes, literal, lists)}
+    unclear = (
+        {} if literal else slips(Counter({cell: counts[cell] for cell in counts.keys() - doubts}), defined)
+    )
+    unsure = [row for row, cell in labels.items() if cell in doubts or cell in unclear]
+    if unsure:
+        shown = [*sorted(doubts), *(f"{cell} (meant as {unclear[cell]}?)" for cell in sorted(unclear))]
+        are_possible = unclear or not all(is_doubt(cell, classes, literal=True) for cell in doubts)
+        way_out = "; if these are classes, add --set data.label_kind=classes" if are_possible else ""
+        table.notes.append(
+            f"read as unsure, and so as no label, for {counted(len(unsure))}: {some(shown)}{way_out}"
+        )
+    for row in unsure:
+        del labels[row]
+    if unsure := [*unsure, *(row for row, cell in table.blank.items() if cell == "?" and row not in labels)]:
+        table.columns.setdefault("asked", {}).update(dict.fromkeys(unsure, SKIPPED))
 
 
 def _take_measurements(table: LabelTable, kind: str) -> None:

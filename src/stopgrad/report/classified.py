@@ -223,6 +223,7 @@ def _accuracy(content: Content) -> str:
     flags = {
         "Images that are unlike all labelled ones": result["unfamiliar"],
         "Labels that the other labels contradict": result["doubtful"],
+        "Images that were answered as unsure, and have a predicted class": result["unsure"],
         "Images of which the encoder has cut off content": result["cut_off"],
         "Images that could not be read, and are not counted": sum(
             not one["count"] for one in result["skipped"]

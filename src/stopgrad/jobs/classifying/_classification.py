@@ -8,7 +8,7 @@ from typing import Any
 
 from stopgrad.data.tiles.store import map_columns_last
 from stopgrad.jobs.counts import samples_of
-from stopgrad.jobs.fitting import DOUBTFUL, FIGURES, UNFAMILIAR, UNREADABLE, Predictions, figure_notes
+from stopgrad.jobs.fitting import DOUBTFUL, FIGURES, UNFAMILIAR, UNREADABLE, UNSURE, Predictions, figure_notes
 from stopgrad.jobs.images import EmbeddedImages
 from stopgrad.jobs.model_metadata import ModelMetadata
 from stopgrad.labels.record.known import KnownLabels
@@ -39,6 +39,11 @@ class Classification:
     def table(self) -> dict[str, list[Any]]:
         """The columns, with a row for each image that could be read."""
         table = {"id": self.embedded.ids, **self.embedded.positions, **self.predictions.columns}
+        if self.known is not None:
+            is_unsure = ~self.known.labels.known & ~self.known.labels.open
+            table["flag"] = [
+                UNSURE if unsure else flag for unsure, flag in zip(is_unsure, table["flag"], strict=True)
+            ]
         if self.known is not None and any(groups := self.known.group_column()):
             table["group"] = [name or None for name in groups]  # in case the table is given back as labels
             names = [name or "" for name in self.known.group_names or ()]
@@ -56,7 +61,7 @@ class Classification:
     def entries(self, out: str | None, onnx: str | None, maps: str | None) -> dict[str, Any]:
         """Return the entries of `Classified`, with the names of the files that were written."""
         predictions, about = self.predictions, self.embedded.described()
-        flags = Counter(predictions.columns["flag"])
+        flags = Counter(self.table["flag"])
         return {
             **about,
             "out": out,
@@ -76,6 +81,7 @@ class Classification:
             **predictions.figures,
             "unfamiliar": flags[UNFAMILIAR],
             "doubtful": flags[DOUBTFUL],
+            "unsure": flags[UNSURE],
             "notes": list(dict.fromkeys([*about["notes"], *self.notes, *self.caveats])),
         }
 

@@ -58,6 +58,8 @@ class Classified(TableResult):
     labels: int
     unfamiliar: int
     doubtful: int
+    unsure: int
+    """Number of images that were skipped, or answered with a doubt such as "unsure" or "ring?"."""
     cut_off: int
     """Number of images without a label of which the encoder has cut off content."""
     fitted: bool

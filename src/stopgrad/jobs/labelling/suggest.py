@@ -12,7 +12,7 @@ from stopgrad.adaptation.request import Names
 from stopgrad.classifiers import choice
 from stopgrad.classifiers.audit import Audit
 from stopgrad.classifiers.checking import AUDIT, TableFigures
-from stopgrad.classifiers.labels import AUDITED, CHOSEN, CONFIRMED, DIRECTED, RANDOM, SKIPPED
+from stopgrad.classifiers.labels import AUDITED, CHOSEN, CONFIRMED, DIRECTED, RANDOM
 from stopgrad.classifiers.ridge import in_turns
 from stopgrad.data.files.storage import place_of
 from stopgrad.data.settings import NONE
@@ -129,7 +129,7 @@ def suggest(
     if figures and figures["unanswered"] and figures["stage"] == AUDIT:
         notes.append(
             f"random images that were left empty, and count as errors: {figures['unanswered']:,}; "
-            f"if you cannot tell their class, write '{SKIPPED}' in the column 'asked'"
+            "if you cannot tell their class, write 'unsure' as their label"
         )
     if about["ready"] < about["images"] and figures is None:
         notes.append(f"chosen among {about['ready']:,} of {about['images']:,} images; each round embeds more")

@@ -23,6 +23,11 @@ export class Answers {
     };
   }
 
+  /** The button for an image whose class cannot be told. The arrow presses it too, unless that turns a page. */
+  unsure(keys = "? ArrowRight") {
+    return button("Unsure, skip", keys, () => this.choose(""));
+  }
+
   /** Gives a class that exists, or none. A name that was begun would run into the next one. */
   choose(label) {
     if (!this.give(label, false)) return;

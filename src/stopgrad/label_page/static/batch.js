@@ -32,7 +32,7 @@ export class Batch extends View {
     this.next = button("Next", "ArrowRight", () => this.turnTo(this.shown.start + PAGE));
     this.place = make("span", { className: "note" });
     this.tools = make("div", { className: "buttons" }, this.all, this.previous, this.next, this.place);
-    this.naming = make("div", { className: "answers" }, this.answers.form, this.answers.buttons);
+    this.naming = make("div", { className: "answers" }, this.answers.form, this.answers.buttons, this.answers.unsure("?"));
     this.choices = make("div", { className: "buttons" });
     this.element.append(this.choices, this.naming, this.tools, this.tiles);
   }
@@ -106,7 +106,7 @@ export class Batch extends View {
     const { ticked, open } = this, { start, total } = this.shown;
     if (!open.length || !this.mayAnswer()) return undefined;
     if (!ticked.length) return store.refuse("First tick the images that are of this class.");
-    return store.answer(ticked.map((one) => [one, { label, asked: "confirmed", is_typed: isTyped }]), () => {
+    return store.answer(ticked.map((one) => [one, { label, asked: label ? "confirmed" : "skipped", is_typed: isTyped }]), () => {
       for (const { id } of ticked) this.#saved.set(id, start);
       const isDone = this.isTickedAtFirst || ticked.length === open.length;
       this.turnTo(isDone && start + PAGE < total ? start + PAGE : start);

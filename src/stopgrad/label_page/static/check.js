@@ -24,7 +24,7 @@ export class Check extends View {
     this.words = make("span");
     this.confirm = button(this.words, "Enter", () => this.save(), { className: "main" });
     this.enlarge = button("Enlarge", "+", () => enlarge(this.shown.images[0]));
-    const tools = make("div", { className: "buttons" }, button("Skip", "ArrowRight", () => this.answers.choose("")), this.enlarge);
+    const tools = make("div", { className: "buttons" }, this.answers.unsure(), this.enlarge);
     const answers = make("div", { className: "answers" }, this.confirm, this.answers.form, this.answers.buttons, tools);
     this.asking = make("div", {}, this.stage, answers, this.tiles);
     this.next = make("div", { className: "buttons" });

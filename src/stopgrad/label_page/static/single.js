@@ -31,7 +31,7 @@ export class Single extends View {
     this.directed.onchange = () => this.restart({ directed: this.directed.checked, random: false });
     this.skipped = button("", "", () => this.restart({ skipped: !this.query.has("skipped") }));
     const tools = make(
-      "div", { className: "buttons" }, button("Skip", "ArrowRight", () => this.answers.choose("")),
+      "div", { className: "buttons" }, this.answers.unsure(),
       button("Enlarge", "+", () => this.queue.length && enlarge(this.queue[0])), this.skipped,
     );
     const answers = make(

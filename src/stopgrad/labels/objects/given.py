@@ -66,7 +66,7 @@ def _with_cells(table: LabelTable, given: GivenImages, settings: DataSettings) -
     if "label" in cells:
         cells["label"] = without_lone_mark(cells["label"])
     try:
-        own = interpret(rows_of_cells(cells), settings.label_kind)
+        own = interpret(rows_of_cells(cells), settings.label_kind, typed=settings)
     except UsageError as error:
         if given.labels is not None or settings.label is not None:
             raise UsageError(f"labels: {error}") from error

@@ -268,7 +268,7 @@ class Finder:
     def _continues_folder(self, table: Table) -> bool:
         """Whether a table has no column of labels, or asks for the subfolders' classes of other images."""
         said, given = table.read(), self.folder.lines
-        asked = {row for row, line in said.lines.items() if line.asked}
+        asked = {row for row, line in said.lines.items() if line.asked and (line.label or has_answers(table))}
         shares_a_class = not said.classes.isdisjoint(map(same, self.scope.classes))
         has_no_labels = not said.question and not said.classes
         is_about_others = bool(asked) and asked.isdisjoint(given) and shares_a_class

@@ -47,6 +47,7 @@ from stopgrad.labels.tracking.content import Contents
 from stopgrad.labels.tracking.history import LOTS, Origin
 from stopgrad.labels.tracking.lines import Line, class_name
 from stopgrad.labels.tracking.table import Conflict, Said, Scope, Table
+from stopgrad.labels.typed import class_key, is_doubt
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.runs.seen_labels import Learned
 from stopgrad.stored.run import RunFolder
@@ -179,6 +180,8 @@ class Record:
             classes = dict.fromkeys(others + ([] if self._earlier is None else self._earlier.names.tolist()))
             existing, spelled = {line.label for line in lines.values()}, {}
             for row, (typed, asked) in changes.items():
+                if typed and not exactly and typed not in existing and self._is_doubt(typed, classes):
+                    typed, asked = "", SKIPPED
                 now = lines.get(row, Line("", ""))
                 label = typed if exactly or not typed or typed in existing else class_name(typed, classes)
                 is_drawn = asked in (RANDOM, SKIPPED) and self._draw.lots[row] < RESERVED
@@ -209,7 +212,13 @@ class Record:
             order, others = self.class_order(), [name for name in labels.classes if name != old]
             if (name := new if new == old else class_name(new, others)) not in others:  # it keeps its key
                 order = [name if one == old else old if one == name else one for one in order]
+            if name not in labels.classes and self._is_doubt(name, others):
+                raise UsageError(f"A table would read '{name}' as unsure; choose another name.")
             return self.save(dict.fromkeys(rows, Entry(name)), dict.fromkeys(rows, old), order)
+
+    def _is_doubt(self, typed: str, classes: Iterable[str]) -> bool:
+        keys = set(map(class_key, classes))
+        return class_key(typed) not in keys and is_doubt(typed, keys, self.settings.label_kind == "classes")
 
     def class_order(self) -> list[str]:
         """Return the classes in the order of the page's keys. One without labels keeps its place."""
@@ -368,7 +377,8 @@ class Record:
         for said in tables:
             if said.classes and _are_measured(lines) != _are_measured(said.lines):
                 lines = {}  # classes and measurements answer different questions
-            spelling = {same(label): label for label in {line.label for line in lines.values()}}
+            earlier = {line.label for line in lines.values()}
+            spelling = {class_key(label): label for label in earlier}
             for row, line in said.lines.items():
                 if not (line.label or line.asked):
                     continue
@@ -380,7 +390,8 @@ class Record:
                     continue
                 if below and same(below) != same(line.label) and overruled is not None:
                     overruled.append(row)
-                usual = line.label if confirmed else spelling.get(same(line.label), line.label)
+                is_exact = confirmed or line.label in earlier
+                usual = line.label if is_exact else spelling.get(class_key(line.label), line.label)
                 lines[row] = line if usual == line.label else line._replace(label=usual)
         return lines
 

@@ -78,7 +78,7 @@ def read_tables(
             table.notes.append(f"the table's column of {plural(role)} is empty")
     knows_kinds = settings.options.label_kinds or settings.label_kind != "auto"
     try:
-        table.finish(settings.label_kind if knows_kinds else None)
+        table.finish(settings.label_kind if knows_kinds else None, typed=settings)
     except UsageError as error:
         raise UsageError(f"{name_of(files)}: {error}") from error
     return table

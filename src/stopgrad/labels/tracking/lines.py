@@ -15,7 +15,7 @@ from stopgrad.data.tiles.store import Tiles
 from stopgrad.data.usual_names import some
 from stopgrad.errors import UsageError
 from stopgrad.labels.folders.folder_tables import table_of
-from stopgrad.labels.interpreter import LabelTable, Rows, grade_of, interpret, meanings, same
+from stopgrad.labels.interpreter import LabelTable, Rows, grade_of, interpret, meanings
 from stopgrad.labels.samples import level_columns
 from stopgrad.labels.shapes.shape_labels import POLYGON
 from stopgrad.labels.tables.sheet import Sheet, as_text
@@ -23,6 +23,7 @@ from stopgrad.labels.tables.spreadsheet import GivenTable, clean
 from stopgrad.labels.tables.table_columns import HEADINGS, heading
 from stopgrad.labels.tracking.content import Contents
 from stopgrad.labels.tracking.history import History
+from stopgrad.labels.typed import class_key
 from stopgrad.stored.answers import ASKED, SKIPPED
 
 
@@ -89,13 +90,13 @@ def of_sheet(
         answers={at for at in body if asked[at] or settings.label_kind == "classes"},
         lines=[at + 1 for at in body],
     )
-    table = interpret(rows, kind, lists=False, one_meaning=settings.options.one_meaning)
+    table = interpret(rows, kind, lists=False, one_meaning=settings.options.one_meaning, typed=settings)
     table.title = history.origin.question or "label"
     names, lines = _names({at: own["id"] for at, own in body.items()}, contents, history), []
     for at, own in body.items():
         line = _line(table, at, own["id"], names[at])
         label = line.label if line.value is None else own["label"]
-        how = SKIPPED if asked[at] and own["label"] and not label else asked[at]  # an answer such as ?
+        how = SKIPPED if asked[at] and own["label"] and not label else line.asked or asked[at]  # such as NA
         lines.append(line._replace(label=label, asked=how, at=at))
     for level, at in level_columns(sheet.headings).items():
         table.add_level(level, body, [own.get(sheet.headings[at], "") for own in body.values()])
@@ -147,7 +148,7 @@ def class_name(typed: str, classes: Collection[str]) -> str:
     name = unicodedata.normalize("NFC", " ".join(typed.split()))
     if typed in classes:
         return typed
-    if known := [one for one in classes if same(one) == same(name)]:
+    if known := [one for one in classes if class_key(one) == class_key(name)]:
         return known[0]
     if any(unicodedata.category(letter) in ("Cc", "Cs") for letter in name) or "\ufeff" in name:
         raise UsageError("The name has an invisible character; type it again.")

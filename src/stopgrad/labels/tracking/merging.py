@@ -40,7 +40,7 @@ def merge(
     if not (differing := [key for key, own in answers.items() if own != found.get(key, _EMPTY)]):
         return None
 
-    has_asked = any(line.asked for line in lines)
+    has_asked = any(line.asked for line in lines) and (sheet is None or "asked" in sheet.headings)
     unseen = _replaced_in(history.steps[_version(history.steps, found, has_asked) :])
     put_back, forgotten = dict[str, Entry](), set[str]()
     for key in differing:
