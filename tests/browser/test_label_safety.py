@@ -517,7 +517,7 @@ def test_a_grid_of_likely_errors_keeps_its_corrections_and_saves_no_marked_image
 def test_the_shares_follow_the_labels_and_their_images_have_no_suggestion(start):
     labels, page = give(), start("shares")
     expect(page.locator(".shares tbody tr")).to_contain_text(
-        re.compile(r"all15015(\d+ % \(\d+ to \d+\)){3}$")
+        re.compile(r"all15015([\d.]+ % \([\d.]+ to [\d.]+\)|\?){3}$")
     )
     page.get_by_role("checkbox", name="stroma").uncheck()
     expect(page.locator(".shares thead th")).to_have_text(["whole folder", "images", "labels", *KINDS[:2]])
@@ -530,6 +530,18 @@ def test_the_shares_follow_the_labels_and_their_images_have_no_suggestion(start)
     assert (table(), rows()[-1]["asked"]) == (labels, "directed")
     visit(page, "Shares")
     expect(page.locator(".shares tbody tr")).to_contain_text("all15016")
+
+
+def test_the_shares_in_the_page_are_the_texts_of_the_terminal(start, stopgrad):
+    give()
+    start().close()
+    sg.suggest("run", 0, FILE, random=22, quiet=True)
+    save(rows(), **{row["id"]: kind(row["id"]) for row in rows()})
+    page, printed = start("shares"), stopgrad("classify", "run", "--labels", FILE, "--counts", "n.csv").out
+    texts = re.split(" {2,}", next(line for line in printed.splitlines() if line.startswith("folder  ")))[1:]
+    assert all(re.fullmatch(r"\d+ % \(\d+ to \d+\)", text) for text in texts)
+    expect(page.locator(".shares tbody td")).to_have_text(["150", "37", *texts])
+    expect(summary(page).locator("tbody td:nth-child(3)")).to_have_text(texts)
 
 
 def test_a_begun_name_does_not_run_into_the_next_and_a_slow_save_shows_no_old_grid(start):

@@ -172,7 +172,7 @@ def test_a_hundred_classes_in_three_hundred_samples_can_be_mailed(prepared, in_s
 
 def test_a_sample_of_which_nothing_is_left_gets_no_point():
     samples = {"glass": {"classes": {}}, "b": {"classes": {"x": {"share": 0.5, "low": 0.2, "high": 0.6}}}}
-    assert share_panels(samples, ["x"]).data[0].y == (None, 50)
+    assert share_panels(samples, ["x"], lambda *_: "").data[0].y == (None, 50)
 
 
 def write_run(folder, settings, **summary):

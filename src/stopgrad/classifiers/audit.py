@@ -121,6 +121,10 @@ class FixedTable:
             return np.full_like(fixed, -1)
         return fixed if predicted is None else np.where(labels.known | np.isin(predicted, numbers), fixed, -1)
 
+    def lacks_a_class(self, labels: Labels) -> bool:
+        """Whether the labels have a later class. The bound then depends on which images are predicted so."""
+        return not np.isin(np.arange(len(labels.classes)), self._numbers(labels)).all()
+
     def _numbers(self, labels: Labels) -> Ints:
         """Return the number that each class has among the labels' classes or -1, and -1 at the end.
 

@@ -17,10 +17,11 @@ from stopgrad.classifiers._group_weights import group_weights, weighted_mean
 from stopgrad.classifiers._joined_groups import are_most_joined, joined_groups
 from stopgrad.classifiers.held_out import in_unseen_groups, solve_classes, space_for
 from stopgrad.classifiers.labels import GIVEN, RANDOM, Ints, Labels, Mask
+from stopgrad.classifiers.percent import in_percent
 from stopgrad.classifiers.regression import fit_values
 from stopgrad.classifiers.ridge import in_turns
 from stopgrad.classifiers.space import Space
-from stopgrad.classifiers.trust import FEWEST, Estimate, in_percent, share_right
+from stopgrad.classifiers.trust import FEWEST, Estimate, share_right
 from stopgrad.data.assemble import grouped
 from stopgrad.data.usual_names import counted, some
 from stopgrad.evaluation._nearest import nearest

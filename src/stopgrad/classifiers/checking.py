@@ -21,7 +21,7 @@ from stopgrad.classifiers.audit import RISK, Audit, AuditSample, FixedTable
 from stopgrad.classifiers.choice import BEFORE_RANDOM
 from stopgrad.classifiers.classifier import Fit
 from stopgrad.classifiers.labels import Ints, Labels
-from stopgrad.classifiers.trust import ClassFigures, estimate_of
+from stopgrad.classifiers.trust import ClassFigures, share_of
 from stopgrad.evaluation.intervals import Interval
 
 Floats = NDArray[np.float64]
@@ -153,9 +153,7 @@ class Checking:
             np.maximum(sizes - errors, known),
             np.minimum(sizes + errors, known + total - known.sum()),
         )
-        shares = [
-            estimate_of(Interval(*one)) for one in (np.stack([sizes, fewest, most], 1) / total).tolist()
-        ]
+        shares = [share_of(Interval(*one)) for one in (np.stack([sizes, fewest, most], 1) / total).tolist()]
         return [
             one
             if (old := one["share"]) and old["high"] - old["low"] <= new["high"] - new["low"]

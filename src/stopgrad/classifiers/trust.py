@@ -19,6 +19,7 @@ from stopgrad.classifiers._group_weights import group_weights, weighted_mean
 from stopgrad.classifiers.held_out import in_unseen_groups
 from stopgrad.classifiers.labels import CONFIRMED, GIVEN, Ints, Labels, Mask
 from stopgrad.classifiers.model import Model
+from stopgrad.classifiers.percent import UNKNOWN, in_percent, interval_text, says_nothing, share_text
 from stopgrad.classifiers.sample import RandomSample
 from stopgrad.classifiers.shares import estimate_shares
 from stopgrad.data.usual_names import counted
@@ -40,6 +41,8 @@ class Estimate(TypedDict):
     low: float
     high: float
     text: str
+    cell: str
+    """How a table shows it; "?" if the interval is too wide to say anything."""
     images: NotRequired[int]
     baseline: NotRequired[float]
     """Of a cross-validation: what always answering the largest class would get."""
@@ -292,32 +295,24 @@ def image_weight(right: Tensor, groups: Tensor) -> float:
 def _shares(labels: Labels, sample: RandomSample, strata: Ints | None) -> list[Estimate | None]:
     if labels.known.all():
         exact = np.bincount(labels.index, minlength=len(labels.classes)) / len(labels.index)
-        return [estimate_of(Interval(share, share, share)) for share in exact.tolist()]
+        return [share_of(Interval(share, share, share)) for share in exact.tolist()]
     if sample.size < FEWEST or sample.has_gaps:
         return [None] * len(labels.classes)
-    return [estimate_of(share) for share in estimate_shares(labels, sample, strata)]
+    return [share_of(share) for share in estimate_shares(labels, sample, strata)]
 
 
 def estimate_of(interval: Interval) -> Estimate:
-    """Return an interval with its text."""
+    """Return an interval with its texts."""
     value, low, high = interval
-    shown = 0 if low < min(1e-4, high / 1000) else low  # its digits would say nothing
-    ends = dict.fromkeys([in_percent(shown), in_percent(high)])
-    return Estimate(value=value, low=low, high=high, text=f"{' to '.join(ends)} %")
+    if says_nothing(low, high):
+        return Estimate(value=value, low=low, high=high, text="an unknown share", cell=UNKNOWN)
+    text = f"{interval_text(low, high)} %"
+    return Estimate(value=value, low=low, high=high, text=text, cell=text)
 
 
-def in_percent(share: float) -> str:
-    """Round to whole percent, but not to 0 or 100.
-
-    >>> [in_percent(share) for share in (0, 0.0004, 0.005, 0.916, 0.995, 0.997, 0.99903, 0.9999999, 1)]
-    ['0', '0.04', '0.5', '92', '99.5', '99.7', '99.9', '99.99', '100']
-    """
-    if 0.9999 < share < 1 - 1e-11:
-        return "99.99"
-    margin = 100 * min(share, 1 - share)
-    digits = -math.floor(math.log10(margin)) if 1e-9 < margin <= 0.5 + 1e-9 else 0
-    text = f"{100 * share:.{digits}f}"
-    return text.rstrip("0") if digits else text
+def share_of(interval: Interval) -> Estimate:
+    """Do `estimate_of` for the share of a class, whose cell has its value too."""
+    return {**estimate_of(interval), "cell": share_text(*interval)}
 
 
 def _headline(accuracy: Estimate) -> str:

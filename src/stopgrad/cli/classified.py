@@ -51,9 +51,13 @@ def _classes(classes: list[dict[str, Any]], scored_on: str | None) -> list[str]:
     columns += [[key, *(f"{one[key]:,}" for one in classes)] for key in ("labels", "images")]
     recall = "recall on new images" if scored_on == "random" else "cross-validated recall"
     for key, heading in (("share", "share of the folder"), ("recall", recall)):
-        if any(one[key] for one in classes):
-            columns.append([heading, *(one[key]["text"] if one[key] else "?" for one in classes)])
-    return [*_aligned(columns), ""]
+        if set(cells := [one[key]["cell"] if one[key] else "?" for one in classes]) != {"?"}:
+            columns.append([heading, *cells])
+    return [*_aligned(columns), *_legend(columns), ""]
+
+
+def _legend(columns: Sequence[Sequence[str]]) -> list[str]:
+    return ["?: too uncertain to tell; more random labels help"] * any("?" in one[1:] for one in columns[1:])
 
 
 def _batches(figures: dict[str, Any]) -> list[str]:
@@ -78,7 +82,7 @@ def _counts(way: str, parts: dict[str, dict[str, int]]) -> list[str]:
 
 
 def _shares(shares: dict[str, Any], without: list[str]) -> list[str]:
-    from stopgrad.classifiers.trust import in_percent
+    from stopgrad.classifiers.percent import share_text
     from stopgrad.jobs.counts import main_way
 
     parts = shares[way := main_way(shares)]
@@ -87,12 +91,13 @@ def _shares(shares: dict[str, Any], without: list[str]) -> list[str]:
         return []
 
     def ends(share: dict[str, float] | None) -> str:
-        return " to ".join(dict.fromkeys(in_percent(share[end]) for end in ("low", "high"))) if share else "?"
+        return share_text(**share) if share else "-"
 
     columns = [[name, *(ends(part["classes"].get(name)) for part in parts.values())] for name in classes]
     of = f", without {' and '.join(without)}" if without else ""
     names = [part or ("folder" if way == "all" else "(none)") for part in parts]
-    return [f"shares in %{of}, as 95 % intervals", *_aligned([[way, *names], *columns]), ""]
+    columns.insert(0, [way, *names])
+    return [f"shares{of}, with 95 % intervals", *_aligned(columns), *_legend(columns), ""]
 
 
 def _aligned(columns: Sequence[Sequence[str]]) -> list[str]:
@@ -105,10 +110,14 @@ def _aligned(columns: Sequence[Sequence[str]]) -> list[str]:
 
 
 def _baseline(accuracy: dict[str, Any]) -> str:
-    return f"(the largest class has {100 * accuracy['baseline']:.0f} %)"
+    from stopgrad.classifiers.percent import in_percent
+
+    return f"(the largest class has {in_percent(accuracy['baseline'])} % of the tested labels)"
 
 
 def _facts(result: dict[str, Any]) -> dict[str, str]:
+    from stopgrad.classifiers.percent import in_percent
+
     facts = {"this table": about_table(result["this_table"])} if result["this_table"] else {}
     headline = result["headline"] and f"{result['headline']} on new images like these"
     facts["accuracy"] = ". ".join(filter(None, [headline, result["verdict"]]))
@@ -117,8 +126,9 @@ def _facts(result: dict[str, Any]) -> dict[str, str]:
             f"{apart['text']} {_baseline(apart)}, with each random image's group held out"
         )
     if apart := result.get("new_samples"):
+        ends = "" if apart["cell"] == "?" else f" ({apart['text']})"
         facts["in new samples"] = (
-            f"only {100 * apart['value']:.0f} % ({apart['text']}), with the labels of each tested image's "
+            f"only {in_percent(apart['value'])} %{ends}, with the labels of each tested image's "
             f"{apart['by']} held out; label some images of each new {apart['by']}"
         )
     if crossed := result["cross_validated"]:

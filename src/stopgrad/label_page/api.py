@@ -14,6 +14,7 @@ from fastapi.responses import FileResponse
 from pydantic import BaseModel, Field
 
 from stopgrad.classifiers.labels import AUDITED, CONFIRMED, DIRECTED, Entry
+from stopgrad.classifiers.percent import share_text
 from stopgrad.classifiers.sample_shares import counted_classes
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.thumbnails import pixels_at, thumbnail
@@ -250,7 +251,12 @@ class LabelPage:
         if (last := work.sampler.estimate(question)) is None:
             return {"ways": ways, "by": question.by}
         is_current = not last.changes(work.record.read().labels)
-        return {"ways": ways, "by": last.by, "samples": last.samples, "is_current": is_current}
+        texts = {
+            sample: {name: share_text(**share) for name, share in one["classes"].items()}
+            for sample, one in last.samples.items()
+        }
+        shown = {"samples": last.samples, "texts": list(texts.items())}  # a list keeps their order
+        return {"ways": ways, "by": last.by, **shown, "is_current": is_current}
 
     def directed(self, wanted: Samples) -> list[dict[str, Any]]:
         """Return a few random images of the samples with the widest intervals."""

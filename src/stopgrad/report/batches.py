@@ -8,6 +8,6 @@ def batch_table(figures: JsonObject) -> list[list[str]]:
     rows = [["batch", "images", "labels", "neighbours in it", "accuracy if left out"]]
     for one in figures["each"]:
         neighbours = "?" if one["neighbours"] is None else f"{100 * one['neighbours']:.0f} %"
-        accuracy = one["left_out"]["text"] if one["left_out"] else "?"
+        accuracy = one["left_out"]["cell"] if one["left_out"] else "?"
         rows.append([one["name"], f"{one['images']:,}", f"{one['labels']:,}", neighbours, accuracy])
     return rows if figures["left_out"] else [row[:-1] for row in rows]

@@ -6,6 +6,7 @@ from html import escape
 from typing import NamedTuple
 
 from stopgrad._utils.files import JsonObject
+from stopgrad.classifiers.percent import UNKNOWN, share_text
 from stopgrad.data.usual_names import counted
 from stopgrad.report.batches import batch_table
 from stopgrad.report.figures.samples import share_panels, value_boxes
@@ -16,7 +17,7 @@ PANELS, MOST_POINTS, MOST_CELLS = 12, 40_000, 4000
 """Classes in one figure, most shares in all figures, and most in the table."""
 LABELLED = "labelled"
 AS_TRUE = "All figures take the labels as true."
-RANGES = "Ranges are 95 % intervals."
+RANGES = "Ranges are 95 % intervals, and ? marks a figure that is too uncertain to tell."
 SAVE = "The camera button above the figure saves it as SVG."
 
 
@@ -159,7 +160,7 @@ def _shares(content: Content, way: str) -> str:
     )
     drawn = classes[: MOST_POINTS // len(content.samples) // len(samples)]
     parts = [drawn[start : start + PANELS] for start in range(0, len(drawn), PANELS)]
-    figures = [panel("", share_panels(samples, part), reading, width=720) for part in parts]
+    figures = [panel("", share_panels(samples, part, _share), reading, width=720) for part in parts]
     page = "".join(figures[:1])
     if figures[1:]:
         page += f"<details><summary>Smaller classes</summary>{''.join(figures[1:])}</details>"
@@ -172,7 +173,7 @@ def _shares(content: Content, way: str) -> str:
         for name, one in samples.items()
     ]
     listed = table(head, rows, range(1, len(head)))
-    return f"{page}<details><summary>The numbers, in percent</summary>{listed}</details>"
+    return f"{page}<details><summary>The numbers</summary>{listed}{note(RANGES)}</details>"
 
 
 def _without(result: JsonObject) -> str:
@@ -186,7 +187,7 @@ def _by_size(result: JsonObject) -> list[JsonObject]:
 def _share(sample: JsonObject, name: str) -> str:
     if (one := sample["classes"].get(name)) is None:
         return "–"
-    return f"{100 * one['share']:.1f} ({100 * one['low']:.1f} to {100 * one['high']:.1f})"
+    return share_text(**one)
 
 
 def _values(content: Content, way: str) -> str:
@@ -241,10 +242,10 @@ def _class_table(result: JsonObject) -> str:
         "labelled": [f"{one['labels']:,}" for one in classes],
     }
     if whole["classes"]:
-        columns[f"share{escape(_without(result))}, %"] = [_share(whole, one["name"]) for one in classes]
+        columns[f"share{escape(_without(result))}"] = [_share(whole, one["name"]) for one in classes]
     says = RANGES * (len(columns) > 3)
-    if any(one["recall"] for one in classes):
-        columns["recall"] = [one["recall"]["text"] if one["recall"] else "?" for one in classes]
+    if set(recalls := [one["recall"]["cell"] if one["recall"] else UNKNOWN for one in classes]) != {UNKNOWN}:
+        columns["recall"] = recalls
         like = "these" if result["scored_on"] == "random" else "the labelled ones"
         says = f"{RANGES} Recall is how much of a class is found in new images like {like}."
     return table(list(columns), list(zip(*columns.values(), strict=True)), range(1, len(columns))) + note(

@@ -10,13 +10,15 @@ import numpy as np
 
 from stopgrad.classifiers.audit import Audit
 from stopgrad.classifiers.checking import AUDIT, CHECK, Checking, has_enough
-from stopgrad.classifiers.labels import Ints
+from stopgrad.classifiers.labels import Ints, Labels
 from stopgrad.classifiers.trust import ClassFigures
 from stopgrad.jobs.labelling.checks import Forecast, save_draws
 from stopgrad.labels.record.record import Record
 
 GOAL, LABELS, WAITING = "goal", "labels", "waiting"
 """The stages before those of `Checking`: no accuracy is named, the labels are too few, or a fit is due."""
+PLAN = ("stage", "goal", "to_check", "to_audit")
+"""The figures that say nothing about the table."""
 GROWTH = 0.05
 """Share by which the labels grow between two fits, unless that is less than a round."""
 
@@ -40,7 +42,7 @@ class Checker:
     def __init__(self, record: Record) -> None:
         self._record, self._lock = record, RLock()
         self.forecast: Forecast | None = None
-        self.is_due = False
+        self.is_due = self._is_stale = False
         self._last: tuple[tuple[object, ...], Checking | None, dict[str, Any]] | None = None
 
     def aim_at(self, accuracy: float) -> None:
@@ -60,10 +62,11 @@ class Checker:
         return self._now()[1]
 
     def with_shares(self, classes: list[ClassFigures]) -> list[ClassFigures]:
-        """Do `Checking.with_shares`, if the last fit is of these classes."""
+        """Do `Checking.with_shares`. With an audit, there are no shares until a fit has these classes."""
         checking = self._now()[0]
-        fits = checking is not None and checking.labels.classes == tuple(one["name"] for one in classes)
-        return checking.with_shares(classes) if checking and fits else classes
+        if checking is not None and checking.labels.classes == tuple(one["name"] for one in classes):
+            return checking.with_shares(classes)
+        return [{**one, "share": None} for one in classes] if len(self.drawn()) else classes
 
     def next_round(self, count: int) -> CheckRound:
         """Return up to ``count`` images to look at. Any draws are saved."""
@@ -99,17 +102,32 @@ class Checker:
             basis = known, audit, forecast = self._record.read(), self._record.audit(), self.forecast
             if self._last is None or self._last[0] != basis:
                 checking, figures = None, dict[str, Any](stage=GOAL)
+                self._is_stale = False
                 if audit is not None and not has_enough(known.labels):
                     figures = {"stage": LABELS, "goal": audit.accuracy}
                 elif audit is not None:
                     checking = None if forecast is None else forecast.checking(known.labels, audit)
+                    self._is_stale = _needs_fit(known.labels, audit, forecast, checking is not None)
                     figures = dict(checking.figures()) if checking else _without_fit(self._record, audit)
+                    if self._is_stale and audit.table and audit.table.lacks_a_class(known.labels):
+                        # no statement, since it would not be that of `classify`
+                        figures = {key: figures[key] for key in PLAN} | {"is_pending": True}
                 self._last = basis, checking, figures
+            self.is_due |= self._is_stale
             return self._last[1:]
 
 
+def _needs_fit(labels: Labels, audit: Audit, forecast: Forecast | None, is_usable: bool) -> bool:
+    """Whether the figures of an audit depend on predictions that the last fit may not have."""
+    if audit.table is None or not len(audit.table.drawn) or (forecast and forecast.labels is labels):
+        return False
+    if forecast is None or not is_usable:
+        return True
+    return audit.table.lacks_a_class(labels) and forecast.added(labels) != 0
+
+
 def _without_fit(record: Record, audit: Audit) -> dict[str, Any]:
-    """Return the statement, which does not depend on any prediction."""
+    """Return the statement, which depends on no prediction unless a class is later than the audit."""
     labels = record.read().labels
     count = len(labels.index)
     figures = Checking.of(labels, np.zeros(count, np.int64), np.ones(count), audit).figures()

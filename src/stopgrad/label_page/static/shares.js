@@ -12,21 +12,21 @@ export const question = () => store.kept("shares") ?? { by: null, without: [] };
 
 const widest = ({ classes }) => Math.max(0, ...Object.values(classes).map(({ low, high }) => high - low));
 
-function cell(figures) {
+function cell(figures, text) {
   if (!figures) return make("td");
-  const { share, low, high } = figures, bar = make("span", { className: "interval" });
-  for (const [name, value] of Object.entries(figures)) bar.style.setProperty(`--${name}`, `${100 * value}%`);
-  const ends = [Math.floor(100 * low + 1e-6), Math.ceil(100 * high - 1e-6)].join(" to ");
-  return make("td", {}, `${Math.round(100 * share)} % `, make("span", { className: "note", textContent: `(${ends})` }), bar);
+  const [value, ends] = text.split(/(?=\()/), bar = make("span", { className: "interval" });
+  for (const [name, end] of Object.entries(figures)) bar.style.setProperty(`--${name}`, `${100 * end}%`);
+  return make("td", {}, value, make("span", { className: "note", textContent: ends ?? "" }), bar);
 }
 
-function tableOf({ by, samples }) {
-  const all = Object.entries(samples), classes = store.classes.filter((name) => all.some(([, one]) => Object.hasOwn(one.classes, name)));
+function tableOf({ by, samples, texts }) {
+  const all = texts.map(([name, shown]) => [name, { ...samples[name], shown }]);
+  const classes = store.classes.filter((name) => all.some(([, one]) => Object.hasOwn(one.classes, name)));
   if (all.length > ROWS) all.sort(([, a], [, b]) => widest(b) - widest(a));
   const head = [WAYS[by] ?? by, "images", "labels", ...classes].map((textContent) => make("th", { textContent }));
   const rows = all.slice(0, ROWS).map(([name, one]) => make(
     "tr", {}, make("th", { scope: "row", textContent: name || (by === "all" ? "all" : "(none)") }),
-    ...[one.images, one.labels].map((count) => make("td", { textContent: number(count) })), ...classes.map((own) => cell(one.classes[own])),
+    ...[one.images, one.labels].map((count) => make("td", { textContent: number(count) })), ...classes.map((own) => cell(Object.hasOwn(one.classes, own) && one.classes[own], one.shown[own])),
   ));
   const more = all.length > ROWS ? [make("caption", { textContent: `The ${ROWS} least certain of ${number(all.length)} samples` })] : [];
   return make("table", {}, ...more, make("thead", {}, make("tr", {}, ...head)), make("tbody", {}, ...rows));
@@ -66,7 +66,7 @@ export class Shares extends View {
 
   draw() {
     const { without } = question();
-    let about = "Each share has a 95 % interval, which includes the classifier's errors.";
+    let about = "Each share has a 95 % interval, which includes the classifier's errors. ? marks one that is too uncertain to tell.";
     if (!this.shown?.is_current) about = store.state.complete ? "The shares are being estimated …" : "They are estimated once all images have a vector.";
     if (store.classes.length < 2) about = "First label images of two classes.";
     redraw(this.about, about, () => [about]);

@@ -34,7 +34,7 @@ export class Statement {
     if (!isKnown) return;
     const isStated = check.audited || check.stage === "done", isReached = check.at_least >= check.goal - 1e-9;
     redraw(this.element, check, () => [
-      make("h2", { textContent: `This table: ${isStated || isReached ? check.text : "not audited yet"}` }),
+      make("h2", { textContent: `This table: ${isStated || isReached ? check.text : check.is_pending ? "being computed" : "not audited yet"}` }),
       ...(check.audited ? [note(`From ${counted(check.audited, "random image")}.`)] : []), ...(isReached ? [] : workLeft(check, this.isChecking)),
     ]);
   }

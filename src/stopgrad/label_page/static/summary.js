@@ -8,14 +8,15 @@ import { address, store, viewAddress } from "./store.js";
 const CONFUSIONS = 3; // that are listed
 const OPEN = 5; // skipped files that are listed without a click
 const row = (tag, ...cells) => make("tr", {}, ...cells.map((cell, i) => make(tag, { className: i ? "number" : "" }, cell)));
+const cell = (estimate) => estimate?.cell ?? "?";
 const table = (head, rows) => make("table", {}, make("thead", {}, row("th", ...head)), make("tbody", {}, ...rows.map((cells) => row("td", ...cells))));
 
 /** `count` is the entry of each class that is listed: "labels" or "images". */
 function classTable(classes, count) {
-  const columns = ["share", "recall"].filter((column) => classes.some((one) => one[column]));
+  const columns = ["share", "recall"].filter((column) => classes.some((one) => cell(one[column]) !== "?"));
   const rows = classes.map((one) => [
     make("span", {}, make("a", { href: viewAddress("review", { name: one.name }), textContent: one.name }), " ", moreLink(one.name)), number(one[count]),
-    ...columns.map((column) => one[column]?.text ?? "?"),
+    ...columns.map((column) => cell(one[column])),
   ]);
   const about = columns.includes("recall") ? [note("Recall is the share of a class that the classifier finds among new images.")] : [];
   return make("div", {}, make("div", { className: "tall", tabIndex: 0, hidden: !rows.length }, table(["class", count, ...columns], rows)), ...about);

@@ -1,7 +1,7 @@
 """The shares of the classes, or the measurements, in each sample."""
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 import numpy as np
@@ -12,10 +12,13 @@ NAMED, LETTERS = 60, 24
 """Most samples whose names all fit an axis, and most letters of such a name."""
 
 
-def share_panels(samples: Mapping[str, Any], classes: Sequence[str]) -> Figure:
+def share_panels(
+    samples: Mapping[str, Any], classes: Sequence[str], shown: Callable[[Any, str], str]
+) -> Figure:
     """Draw a panel for each class, with a point and an interval for each sample.
 
-    A sample maps its ``classes`` to their ``share``, ``low`` and ``high``.
+    A sample maps its ``classes`` to their ``share``, ``low`` and ``high``. ``shown`` gives a sample's
+    share of a class as text.
     """
     columns = min(len(classes), 4 if len(samples) <= 12 else 2 if len(samples) <= 30 else 1)
     rows, below = math.ceil(len(classes) / columns), _room_for(samples)
@@ -38,7 +41,8 @@ def share_panels(samples: Mapping[str, Any], classes: Sequence[str]) -> Figure:
             "type": "scatter", "mode": "markers", "y": _listed(share), "xaxis": f"x{number}",
             "yaxis": f"y{number}", "marker": {"color": Z, "size": 7 if len(samples) <= NAMED else 4},
             "error_y": bars | {"thickness": 2 if len(samples) <= NAMED else 1}, "cliponaxis": False,
-            "text": list(map(escaped, samples)), "hovertemplate": "%{text}: %{y:.1f} %<extra></extra>",
+            "text": list(map(escaped, samples)), "hovertemplate": "%{text}: %{customdata}<extra></extra>",
+            "customdata": [shown(one, name) for one in samples.values()],
         })  # fmt: skip
         axes[f"xaxis{number}"] = _sample_axis(list(samples)) | {
             "domain": [left, right],
