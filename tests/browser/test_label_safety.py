@@ -521,6 +521,8 @@ def test_the_shares_follow_the_labels_and_their_images_have_no_suggestion(start)
     )
     page.get_by_role("checkbox", name="stroma").uncheck()
     expect(page.locator(".shares thead th")).to_have_text(["whole folder", "images", "labels", *KINDS[:2]])
+    expect(start("shares").get_by_role("checkbox", name="stroma")).not_to_be_checked()  # in a second tab
+    page.bring_to_front()
     page.get_by_role("link", name="Label random images").click()
     expect(page.get_by_text("Drawn at random from a sample")).to_be_visible()
     expect(page.locator(".classes .main")).to_have_count(0)

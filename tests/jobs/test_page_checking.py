@@ -145,3 +145,20 @@ def test_the_shares_are_those_of_classify_and_direct_the_draws(prepared, tmp_pat
     assert [row["asked"] for row in rows_of(FILE)[60:]] == ["directed"] * 4
     assert not page.post("shares", json=wanted).json()["is_current"]
     assert page.post("shares", json={"without": ["a", "b"]}).status_code == 422
+
+
+def test_a_class_stays_left_out_through_restarts_and_new_names(page):
+    assert page.post("leave_out", json={"without": ["a", "b"]}).status_code == 422
+    page.post("leave_out", json={"without": ["c"]}).raise_for_status()
+    page = open_page("run")
+    assert page.get("state").json()["without"] == ["c"]
+    assert page.post("rename", json={"old": "c", "new": "glass"}).json()["state"]["without"] == ["glass"]
+    FILE.write_text(FILE.read_text("utf-8").replace(",glass,", ",empty,"), "utf-8")
+    page = open_page("run")
+    assert page.get("summary").json()["command"].endswith("--counts classes-shares.csv --without empty")
+    for _ in range(3):
+        found = page.post("shares", json={}).json()
+        while page.background._advance():
+            pass
+    assert list(found["samples"][""]["classes"]) == ["a", "b"]
+    assert page.post("rename", json={"old": "empty", "new": "a"}).json()["state"]["without"] == []

@@ -62,6 +62,35 @@ def test_the_delivered_table_has_the_stated_accuracy_wherever_it_goes(finished, 
     assert statement(moved / "run", moved / "labels.csv")["at_least"] == finished["at_least"]
 
 
+@pytest.mark.parametrize("how", ["copied", "renamed", "elsewhere", "in Python"])
+def test_the_audit_follows_its_answers_into_another_table(finished, how, monkeypatch):
+    rows, run, labels = (
+        [row | {"remark": "x"} for row in read("labels.csv")],
+        Path("run").absolute(),
+        "final.csv",
+    )
+    if how == "renamed":
+        Path("labels.csv").unlink()
+    if how == "elsewhere":
+        Path("sent").mkdir()
+        monkeypatch.chdir("sent")
+    write(labels, rows)
+    if how == "in Python":
+        labels = pytest.importorskip("pandas").DataFrame(rows)
+    assert statement(run, labels) == finished
+    if how != "in Python":
+        shutil.rmtree(run.with_name(".labels.csv.stopgrad"))
+        assert statement(run, labels) == finished
+
+
+def test_other_answers_do_not_get_the_audit(finished):
+    rows = read("labels.csv")
+    drawn = [row for row in rows if row["asked"] == "audit"]
+    write("picked.csv", [row for row in rows if row not in drawn[: len(drawn) // 2]])
+    write("plain.csv", [{"id": row["id"], "label": row["label"]} for row in rows])
+    assert statement(labels="picked.csv") is statement(labels="plain.csv") is None
+
+
 def test_the_shares_of_the_folder_are_as_narrow_as_the_statement_allows(finished):
     result = sg.classify("run", quiet=True)
     for one in result["classes"]:

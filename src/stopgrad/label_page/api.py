@@ -63,7 +63,14 @@ class Samples(BaseModel):
     """A `Question` about shares."""
 
     by: str | None = None
-    without: list[str] = []
+    without: list[str] | None = None
+    """By default the classes that were chosen with ``leave_out``."""
+
+
+class LeftOut(BaseModel):
+    """The classes that the shares do not count."""
+
+    without: list[str]
 
 
 class Wanted(BaseModel):
@@ -126,7 +133,7 @@ class LabelPage:
             router.add_api_route(f"/{route.__name__}", route, dependencies=[in_place])
         editing = (self.labels, self.rename, self.undo, self.redo, self.settle, self.restored)
         working = (self.improve, self.cancel, self.classify, self.retry)
-        checking = (self.goal, self.check, self.shares, self.directed)
+        checking = (self.goal, self.check, self.leave_out, self.shares, self.directed)
         finding = (self.images, self.grid, self.members, *browsing.posting)
         for posted in (*editing, *working, *checking, *finding):
             checks = [Depends(self._same_table), *[in_place] * (posted != self.retry)]
@@ -183,7 +190,7 @@ class LabelPage:
         self, shares: Samples | None = None, also: Literal["report", "folders"] | None = None
     ) -> dict[str, Any]:
         """Write the table of classes in the background, and perhaps ``also`` a report or class folders."""
-        self.background.classify(also, shares.without if shares else ())
+        self.background.classify(also, shares.without if shares else None)
         return self._reply()
 
     def report(self) -> Response:
@@ -243,6 +250,13 @@ class LabelPage:
         asked = AUDITED if name is None else CONFIRMED
         images = described(work, {row: {"asked": asked} for row in rows})
         return {"stage": stage, "name": name, "images": images}
+
+    def leave_out(self, wanted: LeftOut) -> dict[str, Any]:
+        """Leave classes out of the shares, also in the report. The choice is kept with the labels."""
+        record = self.work.record
+        counted_classes(record.read().labels.classes, wanted.without)
+        record.leave_out(wanted.without)
+        return self._reply()
 
     def shares(self, wanted: Samples) -> dict[str, Any]:
         """Return the ``ways`` to divide the folder, and the last estimate for the ``samples`` of one."""
@@ -388,7 +402,8 @@ class LabelPage:
 def _question(work: Labelling, wanted: Samples) -> tuple[Question, list[str]]:
     """Return what can be asked, and the ways to divide the folder. Classes may have gone since the choice."""
     known, pool = work.record.read(), work.pool
-    without = tuple(name for name in wanted.without if name in known.labels.classes)
+    chosen = work.record.left_out() if wanted.without is None else wanted.without
+    without = tuple(name for name in chosen if name in known.labels.classes)
     if without:
         counted_classes(known.labels.classes, without)
     if not work.is_complete:

@@ -77,7 +77,7 @@ class Background:
         self.improved: dict[str, Any] | None = None
         self._classified_from: object = None
         self._also = self._written = frozenset[str]()
-        self._without: Sequence[str] = ()
+        self._without: Sequence[str] | None = None
         self._cancel = Event()
         self._stop, self._retry, self._classify, self._improve = Event(), Event(), Event(), Event()
         self._failed = self._classify
@@ -103,10 +103,11 @@ class Background:
             self._thread.join()
         atexit.unregister(self.close)
 
-    def classify(self, also: str | None = None, without: Sequence[str] = ()) -> None:
+    def classify(self, also: str | None = None, without: Sequence[str] | None = None) -> None:
         """Write the table as soon as the vectors allow, with the labels of that moment.
 
         ``also`` is "report" or "folders". Once these are written, they are renewed with every table.
+        By default, the report is ``without`` the classes that the record leaves out.
         """
         self.classified, self._asked_for = None, self._two_classes()
         waiting = self._also if self._classify.is_set() else self._written
@@ -378,7 +379,8 @@ class Background:
             check_result(out)
             also = self._also
             classes = work.record.read().labels.classes  # one may have been renamed since
-            without = [name for name in self._without if name in classes] if "report" in also else []
+            chosen = work.record.left_out() if self._without is None else self._without
+            without = [name for name in chosen if name in classes] if "report" in also else []
             call = partial(call, **beside(out, also), without=without)
             if given.has_objects:
                 with DEVICE.for_background():
@@ -433,7 +435,13 @@ def _basis(work: Labelling) -> object:
     known = _known(work)
     labels = known and (known.labels.classes, known.labels.index.tobytes())
     table = (audit := work.record.audit()) and audit.table
-    return work.folder.name, work.watch.listing, labels, table and table.number
+    return (
+        work.folder.name,
+        work.watch.listing,
+        labels,
+        table and table.number,
+        known and work.record.left_out(),
+    )
 
 
 def _next_task(work: Labelling) -> Task | None:

@@ -56,7 +56,11 @@ def beside(table: Path, wanted: Container[str]) -> dict[str, Any]:
 
 def classify_command(work: Labelling, out: Path) -> str:
     """Return the command that classifies these images with these labels."""
-    return _command(work, "classify", work.inputs.run, work.inputs.data, out)
+    command = _command(work, "classify", work.inputs.run, work.inputs.data, out)
+    if without := [word for name in work.record.left_out() for word in ("--without", name)]:
+        words = ["--counts", str(out.with_stem(f"{out.stem}-shares")), *without]
+        return " ".join([command, *map(quote, words)])
+    return command
 
 
 def _command(work: Labelling, verb: str, place: Path, data: Mapping[str, Any], out: Path) -> str:

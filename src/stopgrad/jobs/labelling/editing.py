@@ -97,6 +97,7 @@ class Editor:
             return {
                 "revision": self._revision,
                 "classes": [name if name in present else "" for name in order],
+                "without": work.record.left_out(),
                 "undo": _last(self._done),
                 "redo": _last(self._undone),
                 "skipped": int((~labels.known & (labels.asked == SKIPPED)).sum()),

@@ -7,8 +7,8 @@ import { View } from "./view.js";
 const ROWS = 200; // of more samples, those with the widest intervals are shown
 const WAYS = { all: "whole folder" };
 
-/** What the shares are of, as it was last chosen in this tab. The random draws follow it. */
-export const question = () => store.kept("shares") ?? { by: null, without: [] };
+/** What a sample is, as it was last chosen in this tab. The random draws follow it. */
+export const question = () => ({ by: store.kept("shares")?.by ?? null });
 
 const widest = ({ classes }) => Math.max(0, ...Object.values(classes).map(({ low, high }) => high - low));
 
@@ -36,19 +36,23 @@ export class Shares extends View {
   constructor(query) {
     super(query);
     this.heading.textContent = "Shares of the classes";
-    this.by = make("select");
-    this.counted = make("span", { className: "buttons" });
+    this.by = make("select", { onchange: () => this.choose() });
+    this.counted = make("span", { className: "buttons", onchange: () => this.leaveOut() });
     this.table = make("div", { className: "wide shares", tabIndex: 0 });
     const narrow = make("a", { href: `${ROOT}label?directed=true`, textContent: "Label random images of the least certain samples" });
     this.choices = make(
-      "div", { onchange: () => this.choose() }, make("div", { className: "buttons" }, make("label", {}, "For each ", this.by), narrow), this.counted,
+      "div", {}, make("div", { className: "buttons" }, make("label", {}, "For each ", this.by), narrow), this.counted,
     );
     this.element.append(this.choices, this.table);
   }
 
-  choose() {
+  leaveOut() {
     const without = [...this.counted.querySelectorAll("input:not(:checked)")].map(({ value }) => value);
-    store.keep("shares", { by: this.by.value || null, without });
+    store.change("leave_out", { without }, () => this.load());
+  }
+
+  choose() {
+    store.keep("shares", { by: this.by.value || null });
     store.error = "";
     this.load();
   }
@@ -65,14 +69,15 @@ export class Shares extends View {
   }
 
   draw() {
-    const { without } = question();
+    const { without = [] } = store.state;
     let about = "Each share has a 95 % interval, which includes the classifier's errors. ? marks one that is too uncertain to tell.";
     if (!this.shown?.is_current) about = store.state.complete ? "The shares are being estimated …" : "They are estimated once all images have a vector.";
     if (store.classes.length < 2) about = "First label images of two classes.";
     redraw(this.about, about, () => [about]);
     this.choices.hidden = store.classes.length < 2;
     redraw(this.counted, store.classes, () => ["Among", ...store.classes.map((name) => make(
-      "label", {}, make("input", { type: "checkbox", value: name, checked: !without.includes(name) }), ` ${name}`,
+      "label", {}, make("input", { type: "checkbox", value: name }), ` ${name}`,
     ))]);
+    if (!store.isChanging) for (const box of this.counted.querySelectorAll("input")) box.checked = !without.includes(box.value);
   }
 }

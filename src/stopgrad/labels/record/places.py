@@ -96,6 +96,11 @@ class Places:
         return self.run / trace.place.name if trace.place.parent == real(self.run) else trace.place
 
     @property
+    def folders(self) -> list[Path]:
+        """The run, and the folder in which the table that was last written is or was."""
+        return [self.run, *([] if (trace := self._last_written()) is None else [trace.place.parent])]
+
+    @property
     def given(self) -> Place | None:
         """The table that a command has read since, if it is found."""
         return self.followed(link, self.run) if (link := self.stored.get("given")) else None

@@ -1,6 +1,7 @@
 """The labels of a folder from all their sources. Rows are those of all its images; no vector is needed."""
 
 import copy
+import shutil
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import replace
@@ -10,8 +11,10 @@ from threading import RLock
 import numpy as np
 import torch
 
+from stopgrad._utils.files import whole_file
 from stopgrad.classifiers.audit import Audit
 from stopgrad.classifiers.labels import (
+    AUDITED,
     CHOSEN,
     CONFIRMED,
     DIRECTED,
@@ -36,6 +39,7 @@ from stopgrad.labels.label_kinds import check_repeats
 from stopgrad.labels.objects.arrays import LabelsLike, is_in_memory
 from stopgrad.labels.record import sharing
 from stopgrad.labels.record.audit_file import AuditFiles
+from stopgrad.labels.record.copied_audit import folder_of_audit
 from stopgrad.labels.record.defaults import Defaults, is_copy
 from stopgrad.labels.record.folder import Folder
 from stopgrad.labels.record.groups import add_groups_of_run, batches_in, groupings_of, levels_in, names_in
@@ -44,7 +48,7 @@ from stopgrad.labels.record.layers import Finder, Layers, columns_of
 from stopgrad.labels.record.lots import Draw
 from stopgrad.labels.record.places import Places, are_own, link_to
 from stopgrad.labels.tracking.content import Contents
-from stopgrad.labels.tracking.history import LOTS, Origin
+from stopgrad.labels.tracking.history import AUDIT_FILE, LOTS, Origin
 from stopgrad.labels.tracking.lines import Line, class_name
 from stopgrad.labels.tracking.table import Conflict, Said, Scope, Table
 from stopgrad.labels.typed import class_key, is_doubt
@@ -95,6 +99,8 @@ class Record:
         sharing.back_up(self._places)
         add_groups_of_run(self.finder, self._layers)
         self._of_run = self.finder.said_by_the_run(self._layers)
+        self._borrowed: Path | None = None
+        self._borrowed = self._follow_audit()
         self._draw, self._draw_is_saved = self._read_draw(), False
         self._keep_draw()
         self._learned = self._learned_by(loaded)
@@ -195,6 +201,9 @@ class Record:
                     raise UsageError(f"{self.ids[row]} is not in the random sample")
                 spelled[row] = Entry(label, asked)
             history = said.history
+            if history.left_out:
+                old = {row: line.label for row, line in lines.items()}
+                history.follow_left_out(old, old | {row: entry.label for row, entry in spelled.items()})
             history.class_order = history.class_order if order is None else order
             history.class_order = history.ordered([*classes, *(entry.label for entry in spelled.values())])
             self._write(said, spelled, confirm=True)
@@ -246,13 +255,30 @@ class Record:
 
     def audit(self) -> Audit | None:
         """Return the audit of the last table that has one."""
-        found = (self.audit_files.read(table.folder) for table in reversed(self._layers.tables))
-        return next(filter(None, found), None)
+        folders = filter(None, [self._borrowed, *(table.folder for table in reversed(self._layers.tables))])
+        return next(filter(None, map(self.audit_files.read, folders)), None)
 
     def save_audit(self, audit: Audit) -> None:
         """Keep an audit with the table that is written."""
         with self._changing():
             self.audit_files.save(audit, self._layers.tables[-1].folder)
+            self._borrowed = None
+
+    def left_out(self) -> list[str]:
+        """Return the classes that the page leaves out of the shares, as long as two others remain."""
+        with self._threads:
+            classes, names = self.read().labels.classes, self._said()[-1].history.left_out
+            present = [name for name in classes if name in names]
+            return present if len(classes) - len(present) > 1 else []
+
+    def leave_out(self, classes: Iterable[str]) -> None:
+        """Keep the classes that are `left_out` with the table."""
+        with self._changing() as (said, _):
+            said.history.left_out = sorted(classes)
+            if self.path.exists():
+                said.history.save(self._layers.tables[-1].folder)
+            else:  # the history of a missing table is dropped
+                self._write(said, {})
 
     def disputed(self) -> dict[int, Entry]:
         """Return the page's answer for the rows that an editor has changed too. `save` brings it back."""
@@ -283,6 +309,7 @@ class Record:
             raise UsageError(f"--out {path}: {why}; choose another name")
         other = copy.copy(self)
         other._layers, other._last, other._draw_is_saved = self.finder.below(table), None, False
+        other._borrowed = None
         other._layers.notes += self._layers.notes
         earlier = [one for one in self._layers.tables if one.read().lines and not one.is_at(path)]
         other._layers.for_groups += [*self._layers.for_groups, *earlier]
@@ -345,6 +372,23 @@ class Record:
             )
         layers.notes += notes
         return layers
+
+    def _follow_audit(self) -> Path | None:
+        """Give a copied table the audit of its answers. Return its folder if it cannot be copied."""
+        if (table := self.top) is None or not any(
+            one.asked == AUDITED for one in table.read().lines.values()
+        ):
+            return None
+        places = [table.folder.parent, Path.cwd(), *self._places.folders]
+        if (found := folder_of_audit(table.read().lines, self.audit(), places, self.audit_files)) is None:
+            return None
+        with suppress(OSError):  # labels can be used where nothing can be written
+            for name in (LOTS, AUDIT_FILE) if table.tracked else ():
+                if (found / name).is_file():
+                    with whole_file(table.folder / name) as temporary:
+                        shutil.copyfile(found / name, temporary)
+            return None if table.tracked else found
+        return found
 
     def _read_draw(self) -> Draw:
         tables = [table for table in self._layers.tables if (table.folder / LOTS).is_file()]
@@ -506,6 +550,7 @@ class Record:
             origin = said.history.origin = replace(said.history.origin, subfolders=self._layers.subfolders)
             for one in earlier:
                 _add_source(origin, one)
+                said.history.left_out = said.history.left_out or one.read().history.left_out
             for one in self._layers.for_groups:
                 linked = (self._places.followed(link, table.folder) for link in origin.copied_from)
                 if one.is_file and not one.is_of_run and not any(map(one.is_at, linked)):

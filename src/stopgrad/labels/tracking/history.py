@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping, Set
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 from stopgrad._utils.files import write_text
 from stopgrad._utils.locks import file_lock
@@ -25,6 +25,7 @@ LOTS = "lots.npz"
 """The file of the table's random sample."""
 KEYS = 10
 """Number of classes that have a key in the page."""
+Key = TypeVar("Key")
 Step = dict[str, list[str]]
 """One save of the page: for each key its label and ``asked`` before, and then both after."""
 
@@ -65,6 +66,7 @@ class History:
         steps: the saves of the page in their order; None if they were not recorded.
         disputed: the page's answer, where an editor has changed the same row. The table holds meanwhile.
         class_order: the classes in the order of the page's keyboard shortcuts, also those without labels.
+        left_out: the classes that the page leaves out of the shares.
     """
 
     images: dict[str, Fingerprint] = field(default_factory=dict)
@@ -76,6 +78,7 @@ class History:
     disputed: dict[str, Entry] = field(default_factory=dict)
     origin: Origin = field(default_factory=Origin)
     class_order: list[str] = field(default_factory=list)
+    left_out: list[str] = field(default_factory=list)
 
     @classmethod
     def read(cls, folder: Path) -> "History":
@@ -88,6 +91,7 @@ class History:
                 history.names, history.labels = dict(content["names"]), dict(content["labels"])
                 history.unclear, history.origin = set(content["unclear"]), Origin(**content["origin"])
                 history.class_order = list(content.get("class_order", ()))
+                history.left_out = list(content.get("left_out", ()))
         if (folder / _CONFIRMED).is_file():
             with _opened(folder / _CONFIRMED, CONFIRMED) as content:
                 history.confirmed = {key: Entry(*entry) for key, entry in content["labels"].items()}
@@ -138,6 +142,13 @@ class History:
             if old in self.class_order and new not in self.class_order:
                 self.class_order[self.class_order.index(old)] = new
 
+    def follow_left_out(self, before: Mapping[Key, str], after: Mapping[Key, str]) -> None:
+        """Leave out the new name of a class that was left out. One that it was merged into stays counted."""
+        for old in set(self.left_out).difference(after.values()) if self.left_out else ():
+            names = Counter(after.get(key) for key, label in before.items() if label == old)
+            if names and (new := names.most_common(1)[0][0]) and new not in before.values():
+                self.left_out = sorted({*self.left_out, new} - {old})
+
     def save(self, folder: Path) -> None:
         """Write all but the confirmed labels."""
         content = {
@@ -147,6 +158,7 @@ class History:
             "labels": self.labels,
             "unclear": sorted(self.unclear),
             "class_order": self.class_order,
+            **({"left_out": self.left_out} if self.left_out else {}),
         }
         _write(folder / _RECORD, RECORD.stamped(content))
 

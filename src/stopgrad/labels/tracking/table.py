@@ -305,6 +305,7 @@ class Table:
         history.unclear |= placer.unclear(placed, history, self._written())
         labels = {line.key: line.label for line in found.lines if line.key and line.label}
         history.follow_renames(labels, scope.classes)
+        history.follow_left_out(history.labels, labels)
         history.labels = labels
         history.unclear &= history.labels.keys()
         if history.unclear:
