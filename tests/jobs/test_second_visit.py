@@ -1,6 +1,8 @@
 """The page on another day: with other images, a small folder, or an edited table."""
 
+import errno
 import shutil
+from datetime import date
 from pathlib import Path
 from unittest import mock
 
@@ -8,6 +10,8 @@ import pytest
 from filelock import FileLock
 
 import stopgrad as sg
+from stopgrad.errors import UsageError
+from stopgrad.jobs.classifying._outputs import OutputFiles
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.label_page.background import Background
@@ -72,11 +76,55 @@ def test_the_page_renews_its_report_and_its_folders_with_each_table(prepared_run
         background.classify(also)
     background._write_classes()
     save(page, "100.png", "rare")
+    background = Background(work, Path("classes.csv"))  # as after a restart
     background.classify(without=["rare", "renamed since"])
     background._write_classes()
     assert "(without rare)" in Path("classes.html").read_text("utf-8")
     assert "<h3>rare <small>" in Path("classes.html").read_text("utf-8")
     assert list(Path().glob("classes-sorted*/*/100.png")) == [Path("classes-sorted1/rare/100.png")]
+
+
+def test_a_button_that_is_pressed_during_a_write_is_not_lost(prepared_run, monkeypatch):
+    work = Labelling.open(Inputs.open(prepared_run, None, None, "cpu"))
+    answer(page_of(work, prepared_run), 1)
+    monkeypatch.setattr(Inputs, "has_objects", True)  # no process is started
+    (background := Background(work, Path("classes.csv"))).classify("report")
+    with monkeypatch.context() as patch:
+        patch.setattr(OutputFiles, "write_onnx", lambda *_: background.classify("folders"))
+        background._write_classes()
+    while background._advance():
+        pass
+    assert (background.classified["report"], background.classified["folders"]) == (
+        "classes.html",
+        "classes-sorted",
+    )
+
+
+def test_an_interrupted_set_of_results_is_marked_until_it_is_whole(prepared_run, monkeypatch):
+    def write():
+        sg.classify(prepared_run, "c.csv", labels=LABELS, counts="n.csv", report="r.html", folders="sorted")
+        return marks()
+
+    def marks():
+        return {path.as_posix() for path in Path().glob("**/*UNFINISHED.txt")}
+
+    def fill_the_disk(*_):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    beside = {f"{name}.UNFINISHED.txt" for name in ("c.csv", "n.csv", "r.html", "sorted")}
+    for step, left in (
+        ("class_folders.ClassFolders._add", {"sorted/UNFINISHED.txt"}),
+        ("_outputs._write_table", beside),
+    ):
+        with monkeypatch.context() as patch, pytest.raises((OSError, UsageError), match="No space"):  # noqa: PT012
+            patch.setattr(f"stopgrad.jobs.classifying.{step}", fill_the_disk)
+            write()
+        assert marks() == left
+        assert write() == set()
+    original = Path(sg.classify(prepared_run)["data"], "000.png")
+    assert next(Path("sorted").glob("*/000.png")).stat().st_mtime_ns == original.stat().st_mtime_ns
+    page = Path("r.html").read_text("utf-8")
+    assert page.index(f"Written on {date.today().year}") < page.index("<table") < page.index("<img")
 
 
 def test_a_page_waits_while_another_is_writing(prepared_run, monkeypatch):

@@ -7,6 +7,7 @@ import numpy as np
 import pytest
 
 import stopgrad as sg
+from stopgrad.jobs.labelling.checks import Forecast
 
 from ..prepared import draw
 from .conftest import copy_by_zip, fill, read, table_of, write
@@ -81,6 +82,27 @@ def test_the_audit_follows_its_answers_into_another_table(finished, how, monkeyp
     if how != "in Python":
         shutil.rmtree(run.with_name(".labels.csv.stopgrad"))
         assert statement(run, labels) == finished
+
+
+def test_two_commands_at_once_draw_one_audit(prepared, monkeypatch):
+    prepared(images("data", range(COUNT)), "run", workers=0)
+    table_of(range(45), kind)
+    classify, others = Forecast.of, []
+
+    def while_another_draws(*arguments):
+        monkeypatch.setattr(Forecast, "of", classify)
+        others.append(ask())
+        return classify(*arguments)
+
+    while not others or not others[-1].audit:
+        fill("labels.csv", kind)
+        monkeypatch.setattr(Forecast, "of", while_another_draws)
+        asked = ask()
+    assert (
+        asked.audit
+        == others[-1].audit
+        == [row["id"] for row in read("labels.csv") if row["asked"] == "audit"]
+    )
 
 
 def test_other_answers_do_not_get_the_audit(finished):

@@ -76,7 +76,7 @@ class Background:
         self.classified: dict[str, Any] | None = None
         self.improved: dict[str, Any] | None = None
         self._classified_from: object = None
-        self._also = self._written = frozenset[str]()
+        self._also = frozenset[str]()
         self._without: Sequence[str] | None = None
         self._cancel = Event()
         self._stop, self._retry, self._classify, self._improve = Event(), Event(), Event(), Event()
@@ -87,7 +87,7 @@ class Background:
         self._version, self._halted = 0, False
         self._pool_is_old, self._space_is_old, self._pool_due = False, False, 0.0
         self._paces: dict[type, float] = {}  # images a second, for each kind of vectors
-        self._asked_for: KnownLabels | None = None
+        self._presses = 0
         self._thread = Thread(target=self._run, daemon=True)
 
     def start(self) -> None:
@@ -109,8 +109,9 @@ class Background:
         ``also`` is "report" or "folders". Once these are written, they are renewed with every table.
         By default, the report is ``without`` the classes that the record leaves out.
         """
-        self.classified, self._asked_for = None, self._two_classes()
-        waiting = self._also if self._classify.is_set() else self._written
+        self._two_classes()
+        self.classified, self._presses = None, self._presses + 1
+        waiting = self._also if self._classify.is_set() else frozenset()
         self._also = waiting | {also} if also else waiting
         self._without = without
         self._ask(self._classify)
@@ -371,17 +372,17 @@ class Background:
                 self._task, self._step = "Waiting for the table of another page", None
 
     def _write_to(self, out: Path) -> None:
-        work, title, asked_for = self.work, f"Writing {out.name}", self._asked_for
+        work, title, presses = self.work, f"Writing {out.name}", self._presses
         basis = _basis(work)
         given, self._task, self._step = work.inputs, title, None
         call = partial(_classified, given.run, out, given.data, labels=work.table, device=given.device)
         try:
             check_result(out)
-            also = self._also
+            also = beside(out, self._also)
             classes = work.record.read().labels.classes  # one may have been renamed since
             chosen = work.record.left_out() if self._without is None else self._without
             without = [name for name in chosen if name in classes] if "report" in also else []
-            call = partial(call, **beside(out, also), without=without)
+            call = partial(call, **also, without=without)
             if given.has_objects:
                 with DEVICE.for_background():
                     result = call(model=given.module)
@@ -392,10 +393,9 @@ class Background:
             self._failed = self._classify
             self._report(error)
             return
-        self._written = also
         if out != self.out and self.out.is_file():
             result["notes"].append(f"{self.out.name} was left as it is; the new classes are in {out.name}")
-        if self._asked_for is asked_for:  # or else the button was pressed again, for other labels
+        if self._presses == presses:  # or else a button was pressed again, for other labels or outputs
             self._classified_from, self.classified = basis, result
             self._classify.clear()
         self._task = EMBEDDING

@@ -2,6 +2,7 @@
 
 import base64
 from collections.abc import Mapping, Sequence
+from datetime import date
 from html import escape
 from typing import NamedTuple
 
@@ -55,9 +56,14 @@ def render(content: Content) -> str:
     figure = _shares if content.result["classes"] else _values
     samples = {way: figure(content, way) for way in content.samples}
     sections = [
-        section("classes", "Classes" if content.result["classes"] else "Images by value", _classes(content)),
-        *(section(way, f"Each {noun_of(way)}", drawn) for way, drawn in samples.items() if drawn),
+        *([section("result", "Result", _class_table(content.result))] if content.result["classes"] else []),
+        *(
+            section(way.replace(" ", "-"), f"Each {noun_of(way)}", drawn)
+            for way, drawn in samples.items()
+            if drawn
+        ),
         section("accuracy", "Accuracy", _accuracy(content)),
+        section("classes", "Classes" if content.result["classes"] else "Images by value", _classes(content)),
         section("methods", "Methods", _methods(content)),
     ]
     has_charts = any('class="plot"' in drawn for drawn in samples.values())
@@ -88,7 +94,7 @@ def _header(content: Content) -> str:
     return (
         f"<h1>{escape(_title(content))}</h1>"
         + (f'<p><span class="badge bad">shift</span> {escape(warning)}</p>' if warning else "")
-        + f'<dl class="statements">{facts}</dl>{note(AS_TRUE)}'
+        + f'<dl class="statements">{facts}</dl>{note(f"{AS_TRUE} Written on {date.today()}.")}'
     )
 
 
@@ -207,8 +213,6 @@ def _accuracy(content: Content) -> str:
         result["headline"] and f"On new images like these, the classifier gets {result['headline']} right. "
     )
     page = f"<p>{escape((about or '') + result['verdict'])} {AS_TRUE}</p>"
-    if result["classes"]:
-        page += _class_table(result)
     if confusions := result["confusions"]:
         rows = [[escape(one["label"]), escape(one["predicted"]), f"{one['images']:,}"] for one in confusions]
         scored = "random images" if result["scored_on"] == "random" else "labelled images"

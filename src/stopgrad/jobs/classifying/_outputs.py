@@ -1,5 +1,6 @@
 """The files that `classify` writes. They are checked before any long work."""
 
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -14,6 +15,7 @@ from stopgrad.jobs.classifying._geo_files import check_layers, write_layers
 from stopgrad.jobs.classifying._onnx import export_onnx
 from stopgrad.jobs.classifying._own_tables import CLASSES, OwnTables
 from stopgrad.jobs.classifying._report import report_of
+from stopgrad.jobs.classifying._unfinished import mark_beside, marked
 from stopgrad.jobs.classifying.class_folders import ClassFolders
 from stopgrad.jobs.classifying.class_maps import draw_scenes
 from stopgrad.jobs.classifying.map_folder import LAYERS, TABLES, MapFolder
@@ -92,6 +94,18 @@ class OutputFiles:
             check_layers(self.out, source.images.part)
         if source.settings.tile:
             MapFolder(self.out).check()
+
+    def as_a_set(self) -> AbstractContextManager[None]:
+        """Return a context in which the outputs are written. Earlier ones are marked until all are new."""
+        places = [self.out, self.counts, self.report, self.onnx and Path(self.onnx)]
+        local = [one for one in places if isinstance(one, Path)]
+        is_set = sum(map(bool, places)) + bool(self.folders) > 1
+        if self.folders is not None:
+            local.append(self.folders.place.resolve())
+        # A single file is replaced whole. One that is missing needs no mark.
+        return marked(
+            [mark_beside(one) for one in local if (is_set and one.exists()) or mark_beside(one).exists()]
+        )
 
     def write_tables(self, result: Classification) -> tuple[str | None, str | None]:
         """Write counts, table and maps. Return the place of the table, and the folder of the pictures."""

@@ -34,6 +34,7 @@ from stopgrad.data.finding.folder_files import NO_INPUT, SYSTEM
 from stopgrad.data.parts import Part
 from stopgrad.data.usual_names import some
 from stopgrad.errors import UsageError
+from stopgrad.jobs.classifying._unfinished import MARK, marked
 from stopgrad.jobs.images import ImageSource
 from stopgrad.stored.formats import CLASS_FOLDERS, KEY
 
@@ -88,11 +89,15 @@ class ClassFolders:
             probe.unlink()
         return folders
 
+    def was_written(self) -> bool:
+        """Whether images have been sorted into the place before."""
+        return (self.place / LIST).is_file()
+
     def is_free(self) -> bool:
         """Whether the place is new, empty, or has been sorted into before."""
         if not self.place.is_dir():
             return not os.path.lexists(self.place)
-        return (self.place / LIST).is_file() or all(
+        return self.was_written() or all(
             entry.name.lower() in (*_NOT_OF_A_USER, LOCK) for entry in self.place.iterdir()
         )
 
@@ -115,7 +120,8 @@ class ClassFolders:
             if any(relative(resolved(self.place), folder) is not None for folder in _folders_read(source)):
                 (self.place / NO_INPUT).touch()
             try:
-                return self._write(part, classes)
+                with marked([self.place / MARK]):
+                    return self._write(part, classes)
             finally:
                 (self.place / UNFINISHED).unlink(missing_ok=True)
 
@@ -170,6 +176,10 @@ class ClassFolders:
                 else:
                     with source:
                         shutil.copyfileobj(source, stream)
+            if original.path is not None and not in_bucket(original.path):
+                with suppress(OSError):  # not every disk lets a program set the time
+                    status = os.stat(original.path)
+                    os.utime(new, ns=(status.st_atime_ns, status.st_mtime_ns))
             content = file_digest(new).hex()
             line = _Listed(file, _hash(values) if isinstance(source, Raster) else content, content)
         log.write(f"{json.dumps(line)}\n")

@@ -93,10 +93,11 @@ def classify(
 
         if predictions.is_new:
             keep(result)
-        written = {"folders": outputs.write_folders(result)}  # first, since they may hold the other outputs
-        table, maps = outputs.write_tables(result)
-        written["report"] = outputs.write_report(result)
-        exported = outputs.write_onnx(result)
+        with outputs.as_a_set():
+            written = {"folders": outputs.write_folders(result)}  # first, since they may hold the others
+            table, maps = outputs.write_tables(result)
+            written["report"] = outputs.write_report(result)
+            exported = outputs.write_onnx(result)
     return Classified(result.entries(table, exported, maps) | written, result.table)
 
 

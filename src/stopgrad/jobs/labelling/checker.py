@@ -3,6 +3,7 @@
 A request only reads the last `Forecast`, so it never waits for a fit. The next one is made in the background.
 """
 
+from contextlib import nullcontext
 from threading import RLock
 from typing import Any, NamedTuple
 
@@ -47,7 +48,7 @@ class Checker:
 
     def aim_at(self, accuracy: float) -> None:
         """Name the accuracy, as for an `Audit`. One that is under way goes on."""
-        with self._lock:
+        with self._lock, self._record.drawing():
             audit = Audit(accuracy)
             audit.table = (self._record.audit() or audit).table
             self._record.save_audit(audit)
@@ -70,7 +71,7 @@ class Checker:
 
     def next_round(self, count: int) -> CheckRound:
         """Return up to ``count`` images to look at. Any draws are saved."""
-        with self._lock:
+        with self._lock, self._record.drawing() if self._record.audit() else nullcontext():
             (checking, figures), forecast = self._now(), self.forecast
             audit, labels, stage = self._record.audit(), self._record.read().labels, figures["stage"]
             if checking is None or forecast is None or audit is None:

@@ -65,12 +65,13 @@ def next_checks(
     source: ImageSource, record: Record, audit: Audit, count: int
 ) -> tuple[dict[str, list[int]], TableFigures]:
     """Classify all images, and continue the table's audit. Return the rows to ask for, and the figures."""
-    audit.table = (record.audit() or audit).table
     forecast = Forecast.of(source, record)
-    checking, readable = forecast.checking(forecast.labels, audit), audit.take(forecast.rows)
-    assert checking is not None
-    rows, figures = checking.ask(count, readable)
-    save_draws(record, audit.accuracy, readable.table, forecast.rows)
+    with record.drawing():
+        audit.table = (record.audit() or audit).table
+        checking, readable = forecast.checking(forecast.labels, audit), audit.take(forecast.rows)
+        assert checking is not None
+        rows, figures = checking.ask(count, readable)
+        save_draws(record, audit.accuracy, readable.table, forecast.rows)
     return {AUDITED if figures["stage"] == AUDIT else CHOSEN: forecast.rows[rows].tolist()}, figures
 
 

@@ -8,6 +8,7 @@ from typing import Any
 
 from stopgrad._utils.shell import quote
 from stopgrad.data.describe import crop_notes
+from stopgrad.data.files.receipts import Receipt
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.jobs.classifying._own_tables import OwnTables, labels_name
 from stopgrad.jobs.classifying.class_folders import ClassFolders
@@ -47,11 +48,18 @@ def out_for(work: Labelling, wanted: Path) -> Path:
 
 
 def beside(table: Path, wanted: Container[str]) -> dict[str, Any]:
-    """Return the arguments of `classify` for the ``wanted`` ones of "report" and "folders"."""
+    """Return the arguments of `classify` for the ``wanted`` ones of "report" and "folders".
+
+    Those that were written beside the table before are renewed too, or they would contradict it.
+    """
     numbered = (table.with_name(f"{table.stem}-sorted{number or ''}") for number in itertools.count())
     folders = next(place for place in numbered if ClassFolders(place, link=False).is_free())
     places = {"report": table.with_suffix(".html"), "folders": folders}
-    return {name: place for name, place in places.items() if name in wanted}
+    are_there = {
+        "report": Receipt(places["report"]).origin() is not None,
+        "folders": ClassFolders(folders, link=False).was_written(),
+    }
+    return {name: place for name, place in places.items() if name in wanted or are_there[name]}
 
 
 def classify_command(work: Labelling, out: Path) -> str:

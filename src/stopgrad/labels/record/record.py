@@ -3,7 +3,7 @@
 import copy
 import shutil
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from threading import RLock
@@ -12,6 +12,7 @@ import numpy as np
 import torch
 
 from stopgrad._utils.files import whole_file
+from stopgrad._utils.locks import file_lock
 from stopgrad.classifiers.audit import Audit
 from stopgrad.classifiers.labels import (
     AUDITED,
@@ -263,6 +264,10 @@ class Record:
         with self._changing():
             self.audit_files.save(audit, self._layers.tables[-1].folder)
             self._borrowed = None
+
+    def drawing(self) -> AbstractContextManager[bool]:
+        """Return a `file_lock` for reading, continuing and saving the audit. Two at once would draw two."""
+        return file_lock(self._layers.tables[-1].folder / "audit.lock")
 
     def left_out(self) -> list[str]:
         """Return the classes that the page leaves out of the shares, as long as two others remain."""
