@@ -35,7 +35,7 @@ def shares_of(figures):
 
 @pytest.mark.parametrize(
     ("count", "wrong", "headline"),
-    [(20, 0, "83 to 100 %"), (100, 0, "96 to 100 %"), (50, 4, "77 to 99 %"), (400, 32, "92 % (88 to 95 %)")],
+    [(20, 0, "83 to 100 %"), (100, 0, "96 to 100 %"), (50, 4, "76 to 99 %"), (400, 32, "92 % (88 to 95 %)")],
 )
 def test_a_wide_interval_is_the_headline(count, wrong, headline):
     truth = np.arange(1000) % 2

@@ -44,6 +44,7 @@ def test_from_suggestions_to_classes_without_a_browser(run, stopgrad):
         "low": pytest.approx(0.025 ** (1 / 20)),
         "high": 1,
         "text": "83 to 100 %",
+        "cell": "83 to 100 %",
         "images": 20,
     }
     assert {one["name"]: one["images"] for one in result["classes"]} == dict.fromkeys(KINDS, 45)

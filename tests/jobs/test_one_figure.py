@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 
 import stopgrad as sg
-from stopgrad.classifiers.percent import in_percent, interval_text, share_text
+from stopgrad._utils.percent import in_percent, interval_text, share_text
 from stopgrad.classifiers.sample_shares import SampleShares, of_counted
 from stopgrad.classifiers.trust import estimate_of, proportion
 

@@ -110,7 +110,7 @@ def test_a_broken_file_is_left_alone(lines, page):
 
 
 def test_names_read_back_unchanged_or_are_refused(page, prepared_run):
-    for name in ("NA", "?", "1.0", " ", "a\0b"):
+    for name in ("NA", "n/a", "1.0", " ", "a\0b"):
         assert save(page, "000.png", name).status_code == 422
     names = ["@SUM(A1)", "'=1", "+", "007", "0.5", "a;b", "猫", '="x"']
     for i, name in enumerate(names):

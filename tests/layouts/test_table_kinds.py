@@ -86,8 +86,8 @@ def test_one_column_for_each_class(marks, root, table):
 
 
 def test_one_label_in_brackets_does_not_hide_other_lists(root, table):
-    cells = ["[not sure]", "a|b", "b|a", *ABC[3:]]
-    assert labels_of(root, table("label", cells)) == ["[not sure]", None, None, *ABC[3:]]
+    cells = ["[no cell]", "a|b", "b|a", *ABC[3:]]
+    assert labels_of(root, table("label", cells)) == ["[no cell]", None, None, *ABC[3:]]
 
 
 @pytest.mark.parametrize("title", ["classname", "classlabel", "labelname"])

@@ -12,12 +12,12 @@ from numpy.typing import NDArray
 from scipy.special import bdtrc, fdtrc
 from torch import Tensor
 
+from stopgrad._utils.percent import in_percent
 from stopgrad.classifiers._copies import one_of_each
 from stopgrad.classifiers._group_weights import group_weights, weighted_mean
 from stopgrad.classifiers._joined_groups import are_most_joined, joined_groups
 from stopgrad.classifiers.held_out import in_unseen_groups, solve_classes, space_for
 from stopgrad.classifiers.labels import GIVEN, RANDOM, Ints, Labels, Mask
-from stopgrad.classifiers.percent import in_percent
 from stopgrad.classifiers.regression import fit_values
 from stopgrad.classifiers.ridge import in_turns
 from stopgrad.classifiers.space import Space

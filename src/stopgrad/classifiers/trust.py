@@ -15,11 +15,11 @@ from numpy.typing import NDArray
 from scipy.special import betaincinv
 from torch import Tensor
 
+from stopgrad._utils.percent import UNKNOWN, in_percent, interval_text, says_nothing, share_text
 from stopgrad.classifiers._group_weights import group_weights, weighted_mean
 from stopgrad.classifiers.held_out import in_unseen_groups
 from stopgrad.classifiers.labels import CONFIRMED, GIVEN, Ints, Labels, Mask
 from stopgrad.classifiers.model import Model
-from stopgrad.classifiers.percent import UNKNOWN, in_percent, interval_text, says_nothing, share_text
 from stopgrad.classifiers.sample import RandomSample
 from stopgrad.classifiers.shares import estimate_shares
 from stopgrad.data.usual_names import counted

@@ -3,6 +3,8 @@
 from collections.abc import Sequence
 from typing import Any
 
+from stopgrad._utils.percent import in_percent, share_text
+
 PARTS, CLASSES, CONFUSIONS = 12, 12, 3
 """Most rows and columns of a printed table of counts, and most printed confusions."""
 
@@ -82,7 +84,6 @@ def _counts(way: str, parts: dict[str, dict[str, int]]) -> list[str]:
 
 
 def _shares(shares: dict[str, Any], without: list[str]) -> list[str]:
-    from stopgrad.classifiers.percent import share_text
     from stopgrad.jobs.counts import main_way
 
     parts = shares[way := main_way(shares)]
@@ -110,14 +111,10 @@ def _aligned(columns: Sequence[Sequence[str]]) -> list[str]:
 
 
 def _baseline(accuracy: dict[str, Any]) -> str:
-    from stopgrad.classifiers.percent import in_percent
-
     return f"(the largest class has {in_percent(accuracy['baseline'])} % of the tested labels)"
 
 
 def _facts(result: dict[str, Any]) -> dict[str, str]:
-    from stopgrad.classifiers.percent import in_percent
-
     facts = {"this table": about_table(result["this_table"])} if result["this_table"] else {}
     headline = result["headline"] and f"{result['headline']} on new images like these"
     facts["accuracy"] = ". ".join(filter(None, [headline, result["verdict"]]))

@@ -13,8 +13,8 @@ from fastapi import APIRouter, Depends, Header, HTTPException, Query, Request, R
 from fastapi.responses import FileResponse
 from pydantic import BaseModel, Field
 
+from stopgrad._utils.percent import share_text
 from stopgrad.classifiers.labels import AUDITED, CONFIRMED, DIRECTED, Entry
-from stopgrad.classifiers.percent import share_text
 from stopgrad.classifiers.sample_shares import counted_classes
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.thumbnails import pixels_at, thumbnail

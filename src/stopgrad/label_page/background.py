@@ -87,6 +87,7 @@ class Background:
         self._version, self._halted = 0, False
         self._pool_is_old, self._space_is_old, self._pool_due = False, False, 0.0
         self._paces: dict[type, float] = {}  # images a second, for each kind of vectors
+        self._asked_for: KnownLabels | None = None
         self._presses = 0
         self._thread = Thread(target=self._run, daemon=True)
 
@@ -109,8 +110,8 @@ class Background:
         ``also`` is "report" or "folders". Once these are written, they are renewed with every table.
         By default, the report is ``without`` the classes that the record leaves out.
         """
-        self._two_classes()
-        self.classified, self._presses = None, self._presses + 1
+        self.classified, self._asked_for = None, self._two_classes()
+        self._presses += 1
         waiting = self._also if self._classify.is_set() else frozenset()
         self._also = waiting | {also} if also else waiting
         self._without = without

@@ -7,7 +7,7 @@ from html import escape
 from typing import NamedTuple
 
 from stopgrad._utils.files import JsonObject
-from stopgrad.classifiers.percent import UNKNOWN, share_text
+from stopgrad._utils.percent import UNKNOWN, share_text
 from stopgrad.data.usual_names import counted
 from stopgrad.report.batches import batch_table
 from stopgrad.report.figures.samples import share_panels, value_boxes

@@ -17,7 +17,7 @@ def in_percent(share: float, rounded: Callable[[float], int] = round) -> str:
     percent = round(100 * share, 9)
     if percent in (0, 100):
         return str(int(percent))
-    digits = max(0, 1 - math.floor(math.log10(percent))) if percent < 99 else 1 + (percent > 99.9)
+    digits = min(3, max(0, 1 - math.floor(math.log10(percent)))) if percent < 99 else 1 + (percent > 99.9)
     shown = rounded(round(percent * 10**digits, 6)) / 10**digits
     if rounded is round:
         shown = min(shown, 99.99)
