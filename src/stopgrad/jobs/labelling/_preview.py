@@ -55,9 +55,8 @@ class Preview:
         inside = known.take(pool.rows)
         fit = fit_classes(pool.space, inside.labels, ~inside.learned, inside.groups)
         scored = scored_by(fit, pool.rows, known)
-        if pool.exact.sum() < len(known.lots) - len(
-            pool.unreadable
-        ):  # predictions from other vectors would bias the shares
+        readable = len(known.lots) - len(pool.unreadable)
+        if pool.exact.sum() < readable:  # predictions from other vectors would bias the shares
             return scored
         return scored._replace(predicted=_predicted_by(fit.held.solution, fit.held.space, pool, known)[0])
 
