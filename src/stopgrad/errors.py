@@ -61,7 +61,8 @@ def nearest(name: str, known: list[str]) -> str:
     """
     near = get_close_matches(name, known, n=1)
     hint = f", did you mean '{near[0]}'?" if near else "."
-    return f"{hint} Known: {', '.join(known)}"
+    separator = "; " if any("," in one for one in known) else ", "
+    return f"{hint} Known: {separator.join(known)}"
 
 
 def unknown(what: str, name: str, known: list[str]) -> UsageError:

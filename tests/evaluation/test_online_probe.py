@@ -51,3 +51,12 @@ def test_a_batch_without_labels_has_no_accuracy_and_does_no_harm(probe):
 def test_wrong_shapes_are_named(probe, shape):
     with pytest.raises(UsageError, match=r"needs features \(B, 12\) and labels \(B,\)"):
         probe.step(torch.ones(shape), batch()[1])
+
+
+def test_a_last_batch_of_one_and_a_skipped_step_keep_the_statistics_in_float32():
+    probe, h, labels = sg.OnlineProbe(4, 4).bfloat16(), torch.eye(4).bfloat16(), torch.arange(4)
+    probe.step(h, labels)
+    assert probe.step(h[:1], labels[:1]) in (0, 1)
+    probe.step(h * torch.inf, labels)
+    torch.testing.assert_close(probe.layers[0].running_mean, torch.full((4,), 0.025))
+    assert probe.layers[1].weight.isfinite().all()

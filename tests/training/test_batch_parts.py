@@ -5,6 +5,7 @@ from functools import partial
 import torch
 from lightning_fabric.plugins import MixedPrecision
 
+from stopgrad.errors import UsageError
 from stopgrad.methods.method import SiameseLearner
 from stopgrad.networks.encoders import Encoder
 from stopgrad.runs.fabric import Fabric
@@ -96,3 +97,9 @@ def test_the_scale_of_the_loss_is_resumed(brief, tmp_path):
     list(first.steps(1))
     first.save()
     assert trainer(load_checkpoint(first.folder.checkpoint))[1].get_scale() == scaler.get_scale() != 2
+
+
+def test_parts_of_one_image_are_refused_where_they_are_normalised(brief, tmp_path):
+    with pytest.raises(UsageError, match="accumulate: 8 leaves one image in each part"):
+        run(brief(batch_size=8, accumulate=8), tmp_path / "run", show_progress=False)
+    assert not (tmp_path / "run").exists()

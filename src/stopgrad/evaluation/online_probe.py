@@ -11,14 +11,15 @@ from torch import Tensor, nn
 
 from stopgrad.diagnostics.submodules import mode
 from stopgrad.errors import UsageError
+from stopgrad.methods.precision import AtLeastFloat32
 
 
-class OnlineProbe(nn.Module):
+class OnlineProbe(AtLeastFloat32):
     """A linear classifier of detached features, trained beside the encoder without affecting it.
 
     Its accuracy is a running estimate of the accuracy of a linear probe. It lags behind the encoder, so
     report a linear probe at the end of the run instead. It has its own ``optimizer``, and moves to the device
-    of the features.
+    of the features. It stays in float32, and does not learn from features that are not finite.
 
     Args:
         width: number of features Dh.
@@ -38,6 +39,7 @@ class OnlineProbe(nn.Module):
         self.width, self.lr = width, lr
         first = nn.BatchNorm1d(width, affine=False) if lr is None else nn.Identity()
         self.layers = nn.Sequential(first, nn.Linear(width, classes))
+        self.float()  # the default type may be half
 
     @cached_property
     def optimizer(self) -> torch.optim.Optimizer:
@@ -52,7 +54,7 @@ class OnlineProbe(nn.Module):
         return self.layers(h)
 
     def step(self, h: Tensor | Sequence[Tensor], labels: Tensor) -> float:
-        """Learn from a batch, and return the accuracy on it before this step: 0 to 1, or NaN without labels.
+        """Learn from a batch, and return the accuracy on it before this step: 0 to 1, or NaN if it has none.
 
         Args:
             h: the encoder's features (B, Dh), or a list of those of several views.
@@ -69,6 +71,9 @@ class OnlineProbe(nn.Module):
             )
         device = views[0].device
         self.to(device).train()
+        if not len(labels) or not all(view.isfinite().all() for view in views):  # as in a skipped step
+            return float("nan")
+        self.layers[0].train(len(views) * len(labels) > 1)  # a single row has no statistics of its own
         with torch.enable_grad(), torch.autocast(device.type, enabled=False):
             scores = train_step(self, self.optimizer, views, labels.to(device, torch.int64))
         return _accuracy(scores, labels.repeat(len(views)))

@@ -5,11 +5,12 @@ But batch normalisation, and losses that compare the images of a batch, see only
 """
 
 import torch
-from torch import Tensor
+from torch import Tensor, nn
 
 from stopgrad._utils.devices import usable_memory
 from stopgrad._utils.ranks import all_gather_with_grad
 from stopgrad.diagnostics.submodules import mode
+from stopgrad.errors import UsageError
 from stopgrad.training.session import Session
 
 TEMPORARY = 1.5
@@ -28,9 +29,19 @@ def possible_parts(images: int, fewest: int) -> list[int]:
 
 
 def fitting_parts(session: Session) -> int:
-    """Return the fewest parts that are expected to fit in every process. All processes must call it."""
+    """Return the fewest parts that are expected to fit in every process. All processes must call it.
+
+    Raises:
+        UsageError: if ``accumulate`` leaves batch normalisation a single vector.
+    """
     settings, fabric = session.settings, session.fabric
     images, parts = settings.batch_size // fabric.world_size, settings.accumulate
+    is_single = settings.batch_size == parts and settings.view_passes == "separate"
+    if is_single and any(isinstance(m, nn.BatchNorm1d) and m.training for m in session.learner.modules()):
+        raise UsageError(
+            f"accumulate: {parts} leaves one image in each part, but batch normalisation needs two; "
+            "use fewer parts or a larger --batch-size"
+        )
     needed, room = _needed_and_room(session)
     for more in possible_parts(images, parts + 1):
         if needed / parts > room:
