@@ -7,6 +7,7 @@ import pytest
 
 import stopgrad as sg
 from stopgrad.data.settings import DataSettings
+from stopgrad.labels.record.record import Record
 from stopgrad.labels.samples import Study
 from tests.prepared import draw
 
@@ -109,8 +110,27 @@ def test_what_divides_a_sample_and_what_does_not():
         "group": ["a/1", "a/1", "b/1", "b/1"],
         "slide": ["a/1/1", "a/1/1", "b/1/2", "b/1/1"],
     }
+    plates = {"plate": [*"1122"], "well": [*"ABAB"]}  # numbers that are also the names of classes
+    for known in ({}, {"labels": [*"1212"], "of_folder": "12"}):
+        assert divisions([*"wxyz"], columns=plates, classes="12", **known)["well"][2] == "2/A"
     gaps = {"plate": ["p", "q", "", "p", ""], "well": [*"AAABB"]}
     assert divisions([*"vwxyz"], columns=gaps)["well"] == ["p/A", "q/A", "", "p/B", "p/B"]
+
+
+@pytest.mark.parametrize("source", ["folders", "metadata"])
+@pytest.mark.parametrize("change", ["none", "merged", "table"])
+def test_the_source_of_the_classes_divides_no_patient(source, change):
+    truth, patients = [KINDS[i % 3] for i in range(36)], [f"P{i // 12}" for i in range(36)]
+    names = [f"{truth[i]}/" * (source == "folders") + f"{patients[i]}_{i}.png" for i in range(36)]
+    settings = DataSettings(name=str(images(names, truth)), workers=0, group=r"(P\d)_")
+    if source == "metadata":
+        table("data/metadata.csv", file=names, condition=truth)
+    table("l.csv", file=names, label=truth if source == "metadata" else [kind[0] for kind in truth])
+    record = Record(settings, Path("run"), labels="l.csv" if change == "table" else None, writing=True)
+    if change == "merged":
+        record.rename("coarse", "rough")
+        record.rename("medium", "rough")
+    assert set(record.read().study(record.ids, settings).divisions()["group"]) == set(patients)
 
 
 @pytest.mark.parametrize("without", [(), "fine"])

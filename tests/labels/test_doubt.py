@@ -1,12 +1,16 @@
 """Doubt and stray spellings in the place of a label are no classes."""
 
+import json
+from pathlib import Path
+
 import pytest
 
 import stopgrad as sg
+from stopgrad.data.sources import DataSettings, load_dataset
 from stopgrad.errors import UsageError
 from stopgrad.stored.answers import CHOSEN, SKIPPED, Entry
 
-from .conftest import labels_of, opened, read, table_of, write
+from .conftest import labels_of, opened, paint, read, table_of, write
 from .test_audited_table import finished  # noqa: F401
 
 KINDS = ("ring", "trophozoite", "red cell")
@@ -59,6 +63,58 @@ def test_names_that_only_look_alike_stay_classes(data):
     cells = ["uncertain", "ring/trophozoite", "trophozoit"]
     record = opened(given("table", [*cells, "unsure", "ring?"]), label_kind="classes")
     assert set(record.read().labels.classes) == {*KINDS, *cells}
+
+
+@pytest.mark.parametrize(
+    ("common", "rare"),
+    [("LuminalA", "LuminalB"), ("stageII", "stageIII"), ("TYPEII", "TYPEIV"), ("microcyte", "macrocyte")],
+)
+def test_the_first_label_of_a_sister_class_is_no_slip(data, common, rare):
+    assert labels_of(opened(given("answers", [*[common] * 3, rare])))["12.png"] == rare
+
+
+def test_skip_can_be_a_class(data):
+    assert "skip" in opened(given("table", ["skip"] * 3), label_kind="classes").read().labels.classes
+
+
+def test_a_hedge_about_a_capital_letter_is_a_doubt(data):
+    assert set(opened(given("table", ["A", "B", "maybe A"])).read().labels.classes) == {*KINDS, "A", "B"}
+
+
+def test_a_decimal_comma_is_no_choice_between_two_measurements(data):
+    cells = ["-2", "5", "-2,5", "1,5", "3,25", "7,5", "8,1", "9,3", "0,4", "-3,1", "2,2"]
+    table = table_of(range(len(cells)), cells.__getitem__, asked=lambda _: "chosen")
+    record = opened(table)
+    assert record.read().values[record.row_of["2.png"]] == -2.5
+
+
+def test_a_class_of_the_subfolders_is_one_in_any_table():
+    paint("data/doubtful", range(4))
+    paint("data/mild", range(4, 8))
+    table = write(
+        "labels.csv",
+        [{"file": f"{i}.png", "label": "doubtful" if i % 2 else "mild"} for i in range(8)],
+    )
+    assert set(opened(table).read().labels.classes) == {"doubtful", "mild"}
+    assert set(load_dataset(DataSettings(name="data", labels=table, workers=0)).classes) == {
+        "doubtful",
+        "mild",
+    }
+
+
+@pytest.mark.parametrize("form", ["table", "answers"])
+def test_a_table_keeps_the_classes_that_an_earlier_release_has_read_in_it(data, monkeypatch, form):
+    table, record = given(form, ["doubtful"] * 4), Path(".labels.csv.stopgrad/record.json")
+    with monkeypatch.context() as earlier:
+        earlier.setattr("stopgrad.labels.interpreter._take_typed", lambda *_: None)
+        opened(table).read()
+    content = json.loads(record.read_text(encoding="utf-8"))
+    content.pop("earlier_classes", None)
+    record.write_text(json.dumps(content), encoding="utf-8")
+    for cells in (["doubtful"] * 4, [*["doubtful"] * 5, "unsure"]):
+        assert set(opened(given(form, cells)).read().labels.classes) == {*KINDS, "doubtful"}
+    for cells in (["ring"] * 4, ["doubtful"] * 4):  # it has gone, so this is a new doubt
+        assert set(opened(given(form, cells)).read().labels.classes) == {*KINDS}
 
 
 def test_a_run_that_was_made_with_such_a_class_keeps_it(data, prepared, monkeypatch):

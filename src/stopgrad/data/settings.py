@@ -2,6 +2,7 @@
 
 import math
 import re
+from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path
 from typing import Annotated, Any, Literal, Self
@@ -29,11 +30,14 @@ class Opened:
         splits: the `Kept` splits of a run, which its images keep. New images get a split too.
         exactly: whether, as for resuming, new images and labels are left out and other changes are errors.
         deadline: the `time.time` at which the first reading of scenes gives up.
+        classes: names that are classes in the table that is read, even if they look like a doubt.
     """
 
     def __init__(
-        self, images: Any = None, splits: Any = None, exactly: bool = False, deadline: float = math.inf
-    ) -> None:
+        self, images: Any = None, splits: Any = None, exactly: bool = False, deadline: float = math.inf,
+        classes: frozenset[str] = frozenset(),
+    ) -> None:  # fmt: skip
+        self.classes = classes
         self.images, self.splits, self.exactly, self.deadline = images, splits, exactly, deadline
 
     def but(self, **changes: Any) -> "Opened":
@@ -251,6 +255,10 @@ class DataSettings(Reading):
     def following(self, splits: Any, exactly: bool = False) -> Self:
         """Return these settings with the splits of a run, or with none; see `Opened`."""
         return self.but(opened=self.opened.but(splits=splits, exactly=exactly))
+
+    def with_classes(self, classes: Iterable[str]) -> Self:
+        """Return these settings for a table in which some names are classes, whatever they look like."""
+        return self.but(opened=self.opened.but(classes=frozenset(classes)))
 
     def is_cut_as(self, other: "DataSettings") -> bool:
         """Whether both give the same tiles of a folder, or none."""

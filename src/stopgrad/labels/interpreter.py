@@ -266,7 +266,8 @@ def grade_of(cell: str, others: Iterable[str]) -> str:
 def _take_typed(table: LabelTable, settings: DataSettings, lists: bool) -> None:
     """Give stray spellings their class, and mark the images in doubt as skipped. A run keeps its classes."""
     labels, literal, kept = table.columns["label"], settings.label_kind == "classes", settings.opened.splits
-    defined, counts = {*table.classes.values(), *(kept.labels if kept else ())}, Counter(labels.values())
+    defined = {*table.classes.values(), *settings.opened.classes, *(kept.labels if kept else ())}
+    counts = Counter(labels.values())
     if usual := usual_spellings(counts, defined):
         labels = table.columns["label"] = {row: usual.get(cell, cell) for row, cell in labels.items()}
         merged, counts = (f"'{cell}' as '{name}'" for cell, name in usual.items()), Counter(labels.values())

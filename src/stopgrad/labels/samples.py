@@ -5,7 +5,7 @@ Slides and wells are numbered anew for each patient or plate, so a sample is kno
 """
 
 import re
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache, cached_property
@@ -52,8 +52,9 @@ class Study:
         settings: those that have named the groups.
         groups, batches: (N,), or empty.
         columns: (N,) for some of the `LEVELS`.
-        classes: folders of these names divide no sample.
+        classes: folders and columns of these names divide no sample.
         labels: (N,), or empty.
+        of_folder: the names that the classes had in folders or in a column, before any was renamed.
     """
 
     files: Names
@@ -63,6 +64,7 @@ class Study:
     columns: Mapping[str, Names] = field(default_factory=dict)
     classes: Collection[str] = ()
     labels: Names = field(default_factory=list)
+    of_folder: Collection[str] = ()
 
     def divisions(self) -> dict[str, Names]:
         """Return the samples (N,) in each way that divides the images into two parts or more."""
@@ -82,6 +84,10 @@ class Study:
     def _named(self) -> Iterator[tuple[str, Names]]:
         """Yield the levels of the columns and the groups, from the top down."""
         levels = {level: self.columns[level] for level in LEVELS if any(self.columns.get(level, ()))}
+        for level, cells in list(levels.items()):
+            labelled = Counter(pair for pair in zip(cells, self.labels, strict=False) if all(pair))
+            if len({cell for cell, _ in labelled}) > 1 and self._are_classes(labelled):
+                del levels[level]
         own = next((one for one in reversed(levels) if _is_same(levels[one], self.groups)), None)
         of_batches = next((one for one in levels if _is_same(levels[one], self.batches)), None)
         if own is not None:
@@ -144,23 +150,42 @@ class Study:
     @cached_property
     def _class_depths(self) -> set[int]:
         """The depths, from 0 on, at which the folders are named after the classes of their images."""
-        classes, depths = set(map(spelling, self.classes)), set()
-        labelled = [
-            (self._paths[one], label) for one, label in zip(self._folders, self.labels, strict=False) if label
-        ]
+        depths = set()
+        pairs = Counter(zip(self._folders, self.labels or [""] * len(self.files), strict=True))
         for depth in range(max(map(len, self._paths.values()), default=0)):
-            names = {path[depth] for path in self._paths.values() if len(path) > depth}
-            spelled = {name: spelling(name) for name in names if core(name) not in UNLABELLED}
-            if 2 * len(classes.intersection(spelled.values())) <= len(set(spelled.values())):
-                continue
-            fits = [
-                spelled[path[depth]] == spelling(label)
-                for path, label in labelled
-                if len(path) > depth and spelled.get(path[depth]) in classes
-            ]
-            if sum(fits) >= SAME_CLASS * len(fits):
+            found = Counter[tuple[str, str]]()
+            for (folder, label), count in pairs.items():
+                if len(path := self._paths[folder]) > depth and core(path[depth]) not in UNLABELLED:
+                    found[path[depth], label] += count
+            if self._are_classes(found) or _stand_for_classes(found):
                 depths.add(depth)
         return depths
+
+    def _are_classes(self, pairs: Counter[tuple[str, str]]) -> bool:
+        """Whether folders or cells name the classes, from the number of images with each name and label."""
+        names, classes = {spelling(name) for name, _ in pairs}, set(map(spelling, self.classes))
+        if 2 * len(names.intersection(map(spelling, self.of_folder))) > len(names) and _usual_labels(pairs):
+            return True
+        if 2 * len(names & classes) <= len(names):
+            return False
+        fits = Counter[bool]()
+        for (name, label), count in pairs.items():
+            if label and spelling(name) in classes:
+                fits[spelling(name) == spelling(label)] += count
+        return fits[True] >= SAME_CLASS * fits.total()
+
+
+def _usual_labels(pairs: Counter[tuple[str, str]]) -> dict[str, str]:
+    """Return the label of each name, if nearly all images have that of theirs."""
+    usual = {name: label for (name, label), _ in reversed(pairs.most_common())}
+    fitting = sum(pairs[pair] for pair in usual.items() if pair[1])
+    return usual if fitting >= SAME_CLASS * pairs.total() else {}
+
+
+def _stand_for_classes(pairs: Counter[tuple[str, str]]) -> bool:
+    """Whether nearly all images of each folder have a label that is its alone, as 1 may stand for tumor."""
+    usual = _usual_labels(pairs)
+    return len(set(usual.values()) - {""}) == len(usual) > 1
 
 
 def _joined(parents: Sequence[Names], names: Names) -> Names:

@@ -8,13 +8,13 @@ from functools import lru_cache
 
 DOUBTS = frozenset({
     "unsure", "notsure", "dontknow", "donotknow", "idontknow", "idk", "dunno", "noidea", "canttell",
-    "cannottell", "cantsay", "cannotsay", "notcertain", "skip", "skipped", "unsicher", "weissnicht",
+    "cannottell", "cantsay", "cannotsay", "notcertain", "unsicher", "weissnicht",
     "passûr", "passur", "jenesaispas", "noestoyseguro",
 })  # fmt: skip
 """Answers that are no class, without case, spaces and punctuation."""
 LIKELY_DOUBTS = frozenset({
     "uncertain", "unclear", "ambiguous", "undecided", "doubt", "doubtful", "maybe", "tbd", "todo", "unklar",
-    "incertain", "notclear",
+    "incertain", "notclear", "skip", "skipped",
 })  # fmt: skip
 """Those that some studies have as a class."""
 FEWEST_LETTERS, FEWEST_LABELS = 5, 3
@@ -24,6 +24,7 @@ _HEDGED = re.compile(
 )
 _QUESTIONED = re.compile(r"[?¿]+\s*(.*)|(.*?)\s*\(?\?+\)?")
 _EITHER = re.compile(r"\s*[/\\]\s*| or ")
+_NUMBER = re.compile(r"[-+−]?[\d.]+,[\d.]+(?:e[-+]?\d+)?")
 _LISTED = re.compile(r"\s*[/\\,;|]\s*| or ")
 
 
@@ -62,10 +63,11 @@ def is_doubt(cell: str, classes: Collection[str], literal: bool = False, lists: 
     if word in DOUBTS or literal:
         return word in DOUBTS
     if hedged := _HEDGED.fullmatch(key):
-        return class_key(hedged[1] or hedged[2]) in classes
+        rest = class_key(hedged[1] or hedged[2])
+        return rest in classes or rest.upper() in classes  # a single letter keeps its case
     parts = set(map(class_key, (_EITHER if lists else _LISTED).split(key)))
     is_choice = len(parts) > 1 and all(part in classes for part in parts)
-    return word in LIKELY_DOUBTS or (is_choice and not re.fullmatch(r"\d+,\d+", key))
+    return word in LIKELY_DOUBTS or (is_choice and not _NUMBER.fullmatch(key))
 
 
 def usual_spellings(counts: Mapping[str, int], defined: Collection[str]) -> dict[str, str]:
@@ -110,13 +112,20 @@ def slips(counts: Counter[str], defined: Collection[str]) -> dict[str, str]:
 
 
 def _without_a_letter(name: str) -> Iterator[str]:
-    yield (key := class_key(name))
+    yield (key := class_key(re.sub("(?<=[a-z])(?=[A-Z])", " ", name)))  # the B of LuminalB is a word
     for word in re.finditer(rf"[a-zß-ÿ]{{{FEWEST_LETTERS},}}", key):
         yield from (key[:at] + key[at + 1 :] for at in range(word.start() + 1, word.end()))
 
 
+def _stem(key: str) -> str:
+    """Return what sister classes share, such as typeii and typeiii, or microcyte and macrocyte."""
+    return re.sub("(?:i{1,3}|iv|vi{0,3})$", "#", key.replace("macro", "micro"))
+
+
 def _is_slip(typed: str, meant: str) -> bool:
     """Of two names that are equal without a letter: whether one is missing, added, wrong or swapped."""
+    if _stem(typed) == _stem(meant):
+        return False
     differing = [at for at, pair in enumerate(zip(typed, meant, strict=False)) if pair[0] != pair[1]]
     is_swap = len(differing) == 2 and all(typed[a] == meant[b] for a, b in (differing, differing[::-1]))
     return len(typed) != len(meant) or len(differing) == 1 or is_swap

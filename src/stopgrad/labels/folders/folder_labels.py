@@ -86,6 +86,7 @@ def _table(found: Found, folder: ImageFolders, settings: DataSettings) -> LabelT
         classes = {composed(printable(name)) for name in folder.layout.label.values()}
         if (table := read_by_content(file, found, classes, settings)) is not None:
             return table
+        settings = settings.with_classes(classes)
     return _by_name(found, folder, settings)
 
 

@@ -36,6 +36,7 @@ class KnownLabels:
         batches: the lab or plate of each image, if it has one; None without batches.
         audit: that of the table, where it has been read; see `Record.audit`.
         levels: the columns that name samples, such as plate and well; "" where an image has no cell.
+        of_folder: the classes of the subfolders or of metadata.csv, if the labels have begun with these.
     """
 
     labels: Labels
@@ -51,6 +52,7 @@ class KnownLabels:
     batches: list[str | None] | None = None
     audit: Audit | None = None
     levels: dict[str, list[str]] = field(default_factory=dict)
+    of_folder: Sequence[str] = ()
 
     def added_to(self, earlier: Earlier | None, whatever_classes: bool = False) -> "KnownLabels":
         """Return the same on top of the labels of other images, unless these answer another question."""
@@ -73,7 +75,9 @@ class KnownLabels:
         """Return where the images, which are of these ``files`` (N,), come from."""
         groups, batches = ([name or "" for name in one or ()] for one in (self.group_names, self.batches))
         labels = np.array([*self.labels.classes, ""], object)[self.labels.index].tolist()
-        return Study(files, settings, groups, batches, self.levels, self.labels.classes, labels)
+        return Study(
+            files, settings, groups, batches, self.levels, self.labels.classes, labels, self.of_folder
+        )
 
     def group_column(self) -> list[str]:
         """Name each group after its first image's. They are numbered if a table would misread these names."""

@@ -476,6 +476,7 @@ class Record:
             group_names=list(map(names_in(groupings).get, range(count))) if groupings else None,
             batches=list(map(batches.get, range(count))) if batches else None,
             levels={level: [cells.get(row, "") for row in range(count)] for level, cells in levels.items()},
+            of_folder=tuple(self.finder.scope.classes) if self._layers.subfolders else (),
             lots=self._draw.lots,
             later=self._draw.later,
             learned=learned,

@@ -5,6 +5,7 @@ A *key* is the text by which a line of the table names its image.
 
 import json
 import os
+import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Set
 from contextlib import AbstractContextManager, contextmanager
@@ -25,6 +26,7 @@ LOTS = "lots.npz"
 """The file of the table's random sample."""
 KEYS = 10
 """Number of classes that have a key in the page."""
+_NUMBER = re.compile(r"[-+.,\d]+(?:[eE][-+]?\d+)?")
 Key = TypeVar("Key")
 Step = dict[str, list[str]]
 """One save of the page: for each key its label and ``asked`` before, and then both after."""
@@ -67,6 +69,7 @@ class History:
         disputed: the page's answer, where an editor has changed the same row. The table holds meanwhile.
         class_order: the classes in the order of the page's keyboard shortcuts, also those without labels.
         left_out: the classes that the page leaves out of the shares.
+        earlier_classes: those that were read in the table before doubt was an answer. They stay classes.
     """
 
     images: dict[str, Fingerprint] = field(default_factory=dict)
@@ -79,6 +82,7 @@ class History:
     origin: Origin = field(default_factory=Origin)
     class_order: list[str] = field(default_factory=list)
     left_out: list[str] = field(default_factory=list)
+    earlier_classes: set[str] = field(default_factory=set)
 
     @classmethod
     def read(cls, folder: Path) -> "History":
@@ -92,6 +96,8 @@ class History:
                 history.unclear, history.origin = set(content["unclear"]), Origin(**content["origin"])
                 history.class_order = list(content.get("class_order", ()))
                 history.left_out = list(content.get("left_out", ()))
+                earlier = content.get("earlier_classes", history.labels.values())
+                history.earlier_classes = {name for name in earlier if not _NUMBER.fullmatch(name)}
         if (folder / _CONFIRMED).is_file():
             with _opened(folder / _CONFIRMED, CONFIRMED) as content:
                 history.confirmed = {key: Entry(*entry) for key, entry in content["labels"].items()}
@@ -158,6 +164,7 @@ class History:
             "labels": self.labels,
             "unclear": sorted(self.unclear),
             "class_order": self.class_order,
+            "earlier_classes": sorted(self.earlier_classes),
             **({"left_out": self.left_out} if self.left_out else {}),
         }
         _write(folder / _RECORD, RECORD.stamped(content))

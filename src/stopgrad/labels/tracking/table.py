@@ -307,6 +307,7 @@ class Table:
         history.follow_renames(labels, scope.classes)
         history.follow_left_out(history.labels, labels)
         history.labels = labels
+        history.earlier_classes.intersection_update(labels.values())
         history.unclear &= history.labels.keys()
         if history.unclear:
             placed = placer.place([_unless_unclear(line, history) for line in found.lines], history)
@@ -377,12 +378,14 @@ class Table:
                 with suppress(OSError):
                     shutil.copyfile(folder / name, self.folder / name)
         history.images, history.names = earlier.images | history.images, earlier.names | history.names
+        history.earlier_classes |= earlier.earlier_classes
         if earlier.confirmed:
             history.origin.kind = "classes"
         return history
 
     def _lines(self, sheet: Sheet | None, history: History) -> Lines:
-        scope, settings = self._scope, self.settings
+        scope = self._scope
+        settings = self.settings.with_classes([*scope.classes, *history.earlier_classes])
         if sheet is None:
             return of_any_table(scope.contents, history, settings, scope.own, self._given)
         classes = {*scope.classes, *filter(None, self._given.classes.values() if self._given else ())}
