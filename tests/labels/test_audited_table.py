@@ -105,6 +105,16 @@ def test_two_commands_at_once_draw_one_audit(prepared, monkeypatch):
     )
 
 
+def test_a_copy_that_has_begun_an_audit_of_its_own_keeps_it(finished, monkeypatch):
+    shutil.copyfile("labels.csv", "copy.csv")
+    with monkeypatch.context() as earlier:  # in which a copy had no audit
+        earlier.setattr("stopgrad.labels.record.record.folder_of_audit", lambda *_: None)
+        while sg.suggest("run", 20, "copy.csv", labels="copy.csv", accuracy=80).this_table["stage"] != "done":
+            fill("copy.csv", kind)
+        own = statement(labels="copy.csv")
+    assert statement(labels="copy.csv") == own != finished
+
+
 def test_other_answers_do_not_get_the_audit(finished):
     rows = read("labels.csv")
     drawn = [row for row in rows if row["asked"] == "audit"]

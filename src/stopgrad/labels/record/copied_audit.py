@@ -22,7 +22,7 @@ def folder_of_audit(
 ) -> Path | None:
     """Return the hidden folder, in one of the ``places``, of the audit that has asked for these lines.
 
-    None if there is none, or if the table's ``own`` audit has come as far.
+    None if there is none, or if the table's ``own`` audit has come as far, or has gone another way.
     """
     asked = [row for row, line in lines.items() if line.asked == AUDITED]
 
@@ -39,11 +39,17 @@ def folder_of_audit(
         is_enough = len(shared) >= min(FEWEST, len(asked))
         return is_enough and bool(np.isin(drawn[: shared[-1] + 1], list(lines)).mean() >= PRESENT)
 
+    def follows_own(audit: Audit | None) -> bool:
+        if audit is None or audit.table is None or own is None or own.table is None or not fits(own):
+            return True
+        drawn = own.table.drawn
+        return audit.table.number > own.table.number or np.array_equal(audit.table.drawn[: len(drawn)], drawn)
+
     found, furthest = None, progress(own)
     if furthest[1] == len(asked):
         return None
     for file in sorted({file for place in places for file in place.glob(f".*.stopgrad/{AUDIT_FILE}")}):
         with suppress(UsageError):  # a damaged audit is reported to those who use its table
-            if fits(audit := files.read(file.parent)) and progress(audit) > furthest:
+            if fits(audit := files.read(file.parent)) and progress(audit) > furthest and follows_own(audit):
                 found, furthest = file.parent, progress(audit)
     return found
