@@ -2,6 +2,7 @@
 
 from functools import partial
 
+import pytest
 import torch
 from lightning_fabric.plugins import MixedPrecision
 

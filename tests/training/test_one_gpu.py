@@ -16,6 +16,7 @@ from stopgrad.training import compiled
 from stopgrad.training.pretrain import complete
 from stopgrad.training.session import Session
 from stopgrad.training.setup import build_trainer
+from stopgrad.training.trainer import TRIED
 
 from ..test_examples import load
 from .replay import WAITING, Tape, tape_for_graph
@@ -139,3 +140,12 @@ def test_joint_passes_normalise_all_views_together(session):
     views = torch.rand(4, 8, 3, 24, 24)
     nodes = copy.deepcopy(session.learner)(tuple(views))
     torch.testing.assert_close(torch.cat(nodes.h), session.learner.encoder(views.flatten(0, 1)))
+
+
+def test_the_speed_on_a_gpu_is_that_of_replayed_steps(session, monkeypatch):
+    tape_for_graph(monkeypatch, replays=False)
+    trainer, passes = build_trainer(session, None, None), []
+    trainer.step.records = True
+    session.learner.encoder.register_forward_hook(lambda module, *_: passes.append(module.training))
+    assert 0 < trainer._pace_on_gpu() < 10
+    assert (trainer.state.step, sum(passes), len(trainer.monitor.readings)) == (3 + TRIED, 3, 1)
