@@ -182,7 +182,13 @@ def test_a_run_starts_its_workers_once_and_none_if_told_so(workers, draw, tmp_pa
 @pytest.mark.parametrize("device", ["cpu", "mps", "cuda:1"])
 def test_only_copies_to_cuda_do_not_wait(device):
     class Values:
-        def to(self, *_, non_blocking):
-            return non_blocking
+        is_cpu, is_pinned = True, False
 
-    assert send(Values(), torch.device(device)) == (device == "cuda:1")
+        def pin_memory(self):
+            self.is_pinned = True
+            return self
+
+        def to(self, *_, non_blocking):
+            return non_blocking, self.is_pinned
+
+    assert send(Values(), torch.device(device)) == (device == "cuda:1",) * 2

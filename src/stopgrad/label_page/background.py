@@ -88,7 +88,6 @@ class Background:
         self._pool_is_old, self._space_is_old, self._pool_due = False, False, 0.0
         self._paces: dict[type, float] = {}  # images a second, for each kind of vectors
         self._asked_for: KnownLabels | None = None
-        self._presses = 0
         self._thread = Thread(target=self._run, daemon=True)
 
     def start(self) -> None:
@@ -111,7 +110,6 @@ class Background:
         By default, the report is ``without`` the classes that the record leaves out.
         """
         self.classified, self._asked_for = None, self._two_classes()
-        self._presses += 1
         waiting = self._also if self._classify.is_set() else frozenset()
         self._also = waiting | {also} if also else waiting
         self._without = without
@@ -373,7 +371,8 @@ class Background:
                 self._task, self._step = "Waiting for the table of another page", None
 
     def _write_to(self, out: Path) -> None:
-        work, title, presses = self.work, f"Writing {out.name}", self._presses
+        work, title, asked_for = self.work, f"Writing {out.name}", self._asked_for
+        outputs = self._also, self._without
         basis = _basis(work)
         given, self._task, self._step = work.inputs, title, None
         call = partial(_classified, given.run, out, given.data, labels=work.table, device=given.device)
@@ -396,7 +395,8 @@ class Background:
             return
         if out != self.out and self.out.is_file():
             result["notes"].append(f"{self.out.name} was left as it is; the new classes are in {out.name}")
-        if self._presses == presses:  # or else a button was pressed again, for other labels or outputs
+        # or else a button was pressed again, for other labels or outputs
+        if self._asked_for is asked_for and (self._also, self._without) == outputs:
             self._classified_from, self.classified = basis, result
             self._classify.clear()
         self._task = EMBEDDING
