@@ -1,4 +1,4 @@
-"""The recipe one-gpu as one plain script: a good encoder of CIFAR-10 without labels, in under a minute.
+"""The recipe one-gpu as one plain script: an encoder of CIFAR-10, learned without labels.
 
     python examples/speed_run.py CIFAR --epochs 40      # CIFAR has train/CLASS/*.jpg and test/CLASS/*.jpg
 

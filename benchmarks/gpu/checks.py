@@ -90,7 +90,17 @@ def compiled_step(method: str, bench: Bench) -> dict[str, Any]:
 
 def killed_run(bench: Bench) -> dict[str, Any]:
     """Kill the real command at its first checkpoint, resume it, and compare it with a run without a break."""
-    flags = ["--recipe", "cifar", "--method", "directpred", "--model", "convnet-s", "--quiet"]
+    flags = [
+        "--recipe",
+        "cifar",
+        "--method",
+        "directpred",
+        "--model",
+        "convnet-s",
+        "--compile",
+        "auto",
+        "--quiet",
+    ]
     flags += ["--epochs", 6, "--batch-size", 16] if bench.rehearse else ["--epochs", 20, "--batch-size", 128]
     for setting in (
         "data.limit=4096",

@@ -28,8 +28,8 @@ BRIEF = {
 def trials(claim: str, scale_name: str, arm: str, seed: int | None, bench: Bench) -> dict[str, Any]:
     """Run the trials of some arms, with one seed or with all. Return their accuracies and seconds."""
     scale = named(scale_name, bench.images)
-    if bench.rehearse:
-        scale = scale.changed(BRIEF | ({"linear": {"epochs": 1}} if scale.protocols else {}))
+    brief = BRIEF | ({"linear": {"epochs": 1}} if scale.protocols else {})
+    scale = scale.changed({"compile": "auto"} | (brief if bench.rehearse else {}))
     jobs = runner.plan([EXPERIMENTS[claim].at(scale.found())], seed, arms=[arm])
     jobs = {key: job for key, job in jobs.items() if seed in (None, job.seed)}
     if bench.rehearse:

@@ -54,7 +54,9 @@ def as_in_airbench(name: str, trainer: Trainer) -> None:
 def trial(name: str, bench: Bench) -> dict[str, Any]:
     """Train for `TRIAL_SECONDS`, with schedules that follow the clock. Score the validation images."""
     changes = TRIALS[name]
-    session = bench.session({"recipe": "one-gpu", "epochs": 100} | changes)
+    session = bench.session(
+        {"recipe": "one-gpu", "epochs": 100, "compile": "none" if bench.rehearse else "cuda-graphs"} | changes
+    )
     trainer, settings = build_trainer(session, None, None), session.settings
     as_in_airbench(name, trainer)
     seconds, began = 0.1 if bench.rehearse else TRIAL_SECONDS, None
@@ -96,7 +98,10 @@ def command(name: str, flags: list[object], bench: Bench) -> dict[str, Any]:
 
 def timed(name: str, seconds: int, *more: object, rehearsed: bool = False) -> Measurement:
     return Measurement(
-        name, seconds + 10, partial(command, name, ["--time", f"{seconds}s", *more]), rehearsed
+        name,
+        seconds + 10,
+        partial(command, name, ["--time", f"{seconds}s", "--compile", "auto", *more]),
+        rehearsed,
     )
 
 

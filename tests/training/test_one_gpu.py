@@ -102,7 +102,7 @@ def test_one_gpu_records_and_compiles_only_a_long_run(
 ):
     kept = compiled.bytes_per_view(session)
     monkeypatch.setattr(compiled, "bytes_per_view", lambda _: kept)
-    session.settings = session.settings.but(**changes)
+    session.settings = session.settings.but(**{"compile": "auto"} | changes)
     session.fabric = type("Fabric", (), {"device": torch.device(device), "world_size": processes})
     assert compiled.is_recorded(session.settings, session.fabric) == is_recorded
     assert compiled.compile_mode(session, 1) == mode

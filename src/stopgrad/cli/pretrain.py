@@ -64,7 +64,7 @@ def pretrain(
     ] = None,
     compile: Annotated[
         flags.Compile | None,
-        typer.Option(help="Mode of torch.compile, which makes long runs on GPUs faster."),
+        typer.Option(help="How steps are launched. auto uses CUDA graphs, and compiles long runs."),
     ] = None,
     recipe: Annotated[
         str | None,

@@ -104,7 +104,7 @@ ONE_CORE: dict[str, Any] = {
     },
 }
 
-# The same for one GPU. Chosen on training images of CIFAR-10, see docs/measurements/gpu.md.
+# The same, scaled up for one GPU. The trials of benchmarks/gpu/speedrun.py vary its values.
 ONE_GPU = merge(ONE_CORE, {
     "view_passes": "joint",
     "encoder": {"name": "convnet-128x3"},

@@ -162,7 +162,7 @@ class RunSettings(StoredSettings):
     threads: Annotated[int, Field(ge=1)] | Literal["auto"] = "auto"
     """Number of CPU threads for each operation. auto uses 1 for convnet-s, whose operations are too small to
     split, and for the other small encoders on at most two cores. Otherwise it uses PyTorch's default."""
-    compile: Compile = "auto"
+    compile: Compile = "none"
     """How the training steps are made faster. cuda-graphs records a step and replays it. default,
     reduce-overhead and max-autotune are modes of `torch.compile`, which takes a while at the start; the last
     two also record. If compiling fails, the run continues without it. auto: on one NVIDIA GPU cuda-graphs,

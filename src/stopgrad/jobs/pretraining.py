@@ -97,7 +97,8 @@ def pretrain(
         download: whether to download that archive if it is missing.
         device: "auto", "cpu", "cuda" or "mps".
         precision: "auto", "fp32", "bf16" or "fp16".
-        compile: mode of `torch.compile`: "none", "default", "reduce-overhead" or "max-autotune".
+        compile: "none", "auto", "cuda-graphs", or a mode of `torch.compile`: "default", "reduce-overhead" or
+            "max-autotune".
         recipe: the defaults to use: "auto", "paper", or the name of a recipe, such as "digits-smoke".
         on_collapse: what to do when the training fails: "warn", "stop" or "rescue".
         stop_when_flat: whether to end the training early once the encoder stops improving.
