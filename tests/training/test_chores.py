@@ -29,6 +29,7 @@ def test_a_chore_takes_its_share_and_not_the_time_of_queued_steps(cost, monkeypa
             with chore.done():
                 clock.now += cost + clock.queued
     assert chore.seconds / clock.now == pytest.approx(chores.SHARE, rel=0.15)
+    assert chore.seconds == pytest.approx(chore._times * cost)
 
 
 @pytest.fixture
