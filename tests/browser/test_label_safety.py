@@ -597,7 +597,8 @@ class Person:
 
     def type_a_class(self):
         visit(self.page, "One by one")
-        self.gave(type_name(self.page, self.random.choice([*KINDS, "unsure", "necrosis"])))
+        typed = type_name(self.page, self.random.choice([*KINDS, "unsure", "necrosis"]))
+        self.gave({image: "" if name == "unsure" else name for image, name in typed.items()})
 
     def skip(self):
         visit(self.page, "One by one")
