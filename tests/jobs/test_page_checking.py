@@ -29,6 +29,8 @@ def images(numbers):
 @pytest.fixture
 def page(prepared, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
+    seeds, generator = iter(range(10**9)), np.random.default_rng  # an audit draws without a seed
+    monkeypatch.setattr(np.random, "default_rng", lambda s=None: generator(next(seeds) if s is None else s))
     prepared(images(range(COUNT)), "run", workers=0)
     Path("data/broken.png").write_bytes(Path("data/0.png").read_bytes()[:60])
     FILE.write_text("id,label,asked\n" + "".join(f"{i}.png,{kind(str(i))},chosen\n" for i in range(GIVEN)))
