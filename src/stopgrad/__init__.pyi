@@ -3,7 +3,7 @@
 from .classifiers.audit import Audit as Audit
 from .classifiers.estimators import Classifier as Classifier
 from .classifiers.estimators import Regressor as Regressor
-from .data.sources.objects import Images as Images
+from .data.sources.in_memory import Images as Images
 from .diagnostics.monitor import Monitor as Monitor
 from .diagnostics.preflight import preflight as preflight
 from .diagnostics.unlabelled import quality as quality

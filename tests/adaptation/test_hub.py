@@ -16,7 +16,7 @@ from stopgrad.adaptation.inputs import AdaptInputs
 from stopgrad.adaptation.sources import DEFAULTS
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.data.sources import DataSettings, load_dataset
-from stopgrad.data.sources.objects import as_data
+from stopgrad.data.sources.in_memory import as_data
 from stopgrad.evaluation.cross_validation import cross_validated
 from stopgrad.evaluation.passes import Passes, whole
 from stopgrad.evaluation.published import Published

@@ -148,7 +148,7 @@ def test_the_page_states_the_accuracy_that_classify_delivers(warm_run, monkeypat
 @pytest.fixture
 def idle(warm_run, monkeypatch):
     """A page with two labels, whose background has no thread and nothing left to do."""
-    monkeypatch.setattr(Inputs, "has_objects", True)  # no process is started
+    monkeypatch.setattr(Inputs, "from_python", True)  # no process is started
     page = LabelPage(Labelling.open(Inputs.open(warm_run, None, None, "cpu")))
     page.work.record.save({0: Entry("a", "chosen"), 1: Entry("b", "chosen")}, {})
     catch_up(page.background)
@@ -335,7 +335,7 @@ def test_the_command_may_be_started_within_the_folder(waves, quick_patches):
 
 
 @pytest.mark.parametrize(
-    ("is_adapted", "images", "has_objects", "steps"),
+    ("is_adapted", "images", "from_python", "steps"),
     [
         (True, 1999, False, (True, False)),
         (True, 2000, False, (True, True)),
@@ -344,8 +344,8 @@ def test_the_command_may_be_started_within_the_folder(waves, quick_patches):
         (False, 100, True, None),
     ],
 )
-def test_a_large_folder_is_improved_by_a_small_network(is_adapted, images, has_objects, steps):
-    assert Improvement.of(is_adapted, images, has_objects) == steps
+def test_a_large_folder_is_improved_by_a_small_network(is_adapted, images, from_python, steps):
+    assert Improvement.of(is_adapted, images, from_python) == steps
 
 
 @pytest.mark.parametrize(("is_better", "used"), [(True, "finetuned1"), (False, "refit1")])

@@ -54,7 +54,7 @@ def test_a_search_waits_for_the_batch_that_is_being_embedded(work, waves, monkey
 
 
 def test_a_refit_of_python_objects_holds_the_lock(work, monkeypatch):
-    monkeypatch.setattr(Inputs, "has_objects", True)
+    monkeypatch.setattr(Inputs, "from_python", True)
     assert LabelPage(work).background._make(work.folder, DEVICE._lock.locked, [])
 
 

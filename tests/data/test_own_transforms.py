@@ -14,7 +14,7 @@ from torchvision.transforms import v2
 
 from stopgrad.errors import UsageError
 
-from .test_objects import FIRST, PIXELS, found, pixels
+from .test_in_memory import FIRST, PIXELS, found, pixels
 
 TENSORS = torch.from_numpy(FIRST) / 255
 IMAGENET = transforms.Normalize([0.485, 0.456, 0.406], [0.229, 0.224, 0.225])

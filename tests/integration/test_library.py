@@ -24,7 +24,7 @@ from torch.utils.data import TensorDataset
 
 import stopgrad as sg
 from stopgrad.classifiers.labels import Entry
-from stopgrad.data.sources.objects import as_data
+from stopgrad.data.sources.in_memory import as_data
 from stopgrad.errors import UsageError
 from stopgrad.exports import Transform
 from stopgrad.jobs.images import all_images

@@ -29,7 +29,7 @@ def work(run, no_report):
 def refitted(work):
     background = Background(work, CLASSES)
     wrong_guess = mock.patch("stopgrad.label_page.background.has_wrong_guess", return_value=True)
-    with wrong_guess, mock.patch.object(Inputs, "has_objects", True):  # no process is started
+    with wrong_guess, mock.patch.object(Inputs, "from_python", True):  # no process is started
         background._improve_encoder()
     return background.work
 

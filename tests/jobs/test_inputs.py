@@ -15,7 +15,7 @@ import stopgrad as sg
 from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import apply_changes, validate
 from stopgrad.data.sources import DataSettings, load_all
-from stopgrad.data.sources.objects import as_data
+from stopgrad.data.sources.in_memory import as_data
 from stopgrad.errors import UsageError
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inputs import Inputs

@@ -73,7 +73,7 @@ def improve(page):
     """Press "Improve the encoder", and do its work in this process."""
     page.post("improve").raise_for_status()
     wrong_guess = mock.patch("stopgrad.label_page.background.has_wrong_guess", return_value=True)
-    with wrong_guess, mock.patch.object(Inputs, "has_objects", True):
+    with wrong_guess, mock.patch.object(Inputs, "from_python", True):
         page.background._improve_encoder()
     return page.background.improved
 

@@ -28,7 +28,7 @@ def press_write(run, data=None, labels=None):
     command = page.get("summary").json()["command"]
     background = Background(work, Path("classes.csv"))
     background.classify()
-    with mock.patch.object(Inputs, "has_objects", True):  # no process is started
+    with mock.patch.object(Inputs, "from_python", True):  # no process is started
         background._write_classes()
     if background.classified is None:
         return background.failure
@@ -70,7 +70,7 @@ def test_the_page_renews_its_report_and_its_folders_with_each_table(prepared_run
     answer(page := page_of(work, prepared_run), 1)
     assert page.get("report").status_code == 404
     paint(Path("classes-sorted"), [0])
-    monkeypatch.setattr(Inputs, "has_objects", True)  # no process is started
+    monkeypatch.setattr(Inputs, "from_python", True)  # no process is started
     background = Background(work, Path("classes.csv"))
     for also in ("report", "folders"):
         background.classify(also)
@@ -87,7 +87,7 @@ def test_the_page_renews_its_report_and_its_folders_with_each_table(prepared_run
 def test_a_button_that_is_pressed_during_a_write_is_not_lost(prepared_run, monkeypatch):
     work = Labelling.open(Inputs.open(prepared_run, None, None, "cpu"))
     answer(page_of(work, prepared_run), 1)
-    monkeypatch.setattr(Inputs, "has_objects", True)  # no process is started
+    monkeypatch.setattr(Inputs, "from_python", True)  # no process is started
     (background := Background(work, Path("classes.csv"))).classify("report")
     with monkeypatch.context() as patch:
         patch.setattr(OutputFiles, "write_onnx", lambda *_: background.classify("folders"))

@@ -12,7 +12,7 @@ import pytest
 import stopgrad as sg
 from stopgrad.classifiers.labels import CHOSEN, Entry
 from stopgrad.config.adapt import AdaptSettings
-from stopgrad.data.sources.objects import as_data
+from stopgrad.data.sources.in_memory import as_data
 from stopgrad.errors import UsageError
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inputs import Inputs

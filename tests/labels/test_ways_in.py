@@ -15,7 +15,7 @@ from torchvision.datasets import ImageFolder
 
 import stopgrad as sg
 from stopgrad.data.sources import DataSettings, load_all
-from stopgrad.data.sources.objects import as_data
+from stopgrad.data.sources.in_memory import as_data
 from stopgrad.errors import UsageError
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inputs import Inputs

@@ -19,7 +19,7 @@ import shapely
 
 import stopgrad as sg
 from stopgrad.data.sources import DataSettings, load_all
-from stopgrad.data.sources.objects import as_data, labels_in_order
+from stopgrad.data.sources.in_memory import as_data, labels_in_order
 from stopgrad.data.tiles.grid import tile_name
 from stopgrad.labels.record.record import Record
 

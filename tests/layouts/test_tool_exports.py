@@ -10,7 +10,7 @@ from torch.utils.data import Subset
 from torchvision.datasets import ImageFolder
 
 from stopgrad.data.sources import DataSettings, load_all
-from stopgrad.data.sources.objects import as_data
+from stopgrad.data.sources.in_memory import as_data
 from stopgrad.errors import UsageError
 from stopgrad.labels.tables.sheet import Sheet
 from stopgrad.labels.tools.ecotaxa import CATEGORY

@@ -27,7 +27,7 @@ from stopgrad.adaptation.readapt import adapt_without, wrong_guesses
 from stopgrad.classifiers.labels import RANDOM
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.sources import Dataset, DataSettings, Part, Skipped, load_dataset
-from stopgrad.data.sources.objects import names_objects
+from stopgrad.data.sources.in_memory import names_in_memory
 from stopgrad.data.usual_names import counted
 from stopgrad.diagnostics.doctor import FEWEST_IMAGES
 from stopgrad.embedding.cheap import CheapHead
@@ -38,7 +38,7 @@ from stopgrad.evaluation.measures import materialise, measure
 from stopgrad.evaluation.probes import ACCURACIES, NOT_FEW, Probed, figures_of
 from stopgrad.evaluation.published import Prepared
 from stopgrad.evaluation.vector_files import rows_at_once
-from stopgrad.labels.objects.arrays import LabelsLike
+from stopgrad.labels.in_memory.arrays import LabelsLike
 from stopgrad.labels.record.record import Record
 from stopgrad.networks.adapted import Adapted
 from stopgrad.runs.folder import run_logger
@@ -128,7 +128,7 @@ def run(
 def _record(loaded: LoadedRun, data: DataSettings, changed: Collection[str], labels: LabelsLike) -> Record:
     """Open the labels of all images of a folder or an object, which are read whole."""
     is_folder = (place := folder_of(data)) is not None and place.is_dir()
-    if not is_folder and not names_objects(data):
+    if not is_folder and not names_in_memory(data):
         raise UsageError(f"refit: {data.name} is not a folder; name the images with --data FOLDER")
     whole = DataSettings(
         **data.model_dump(exclude={"fit", "image_size", "limit", "rules"}), opened=data.opened

@@ -13,7 +13,7 @@ from stopgrad.config.parse import merge, read_yaml
 from stopgrad.data.finding.data_names import folder_of, is_own
 from stopgrad.data.invariances import read_ignored
 from stopgrad.data.sources import DataSettings
-from stopgrad.data.sources.objects import names_objects
+from stopgrad.data.sources.in_memory import names_in_memory
 from stopgrad.data.splits.splits_file import Kept
 from stopgrad.errors import UsageError
 from stopgrad.networks.hub import HUB
@@ -97,7 +97,7 @@ def _are_other_images(folder: RunFolder, before: DataSettings, now: DataSettings
         return False
     if folder_of(now) is not None and (kept := Kept.read(folder.splits)) is not None:
         return not is_own(before, kept, now)
-    return names_objects(now)
+    return names_in_memory(now)
 
 
 def _still_valid(config: Mapping[str, Any], changes: Mapping[str, Any]) -> dict[str, Any]:

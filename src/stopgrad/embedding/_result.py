@@ -52,7 +52,7 @@ class Embedding(Result):
 
     @property
     def ids(self) -> list[str]:
-        """The name of each vector's image: its path, or its position among the objects that were given."""
+        """The name of each vector's image: its path, or its position among the images that were given."""
         return self._read()[0]
 
     def _read(self) -> tuple[list[str], Floats]:

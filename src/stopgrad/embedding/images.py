@@ -24,7 +24,7 @@ from stopgrad.data.sources import (
     load_all,
     load_dataset,
 )
-from stopgrad.data.sources.objects import PYTHON
+from stopgrad.data.sources.in_memory import PYTHON
 from stopgrad.data.splits.partition import PARTS, SPLIT_NAMES, Partition, split_by_row
 from stopgrad.data.thumbnails import small_jpegs
 from stopgrad.errors import UsageError, unknown

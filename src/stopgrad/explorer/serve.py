@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from stopgrad.adaptation.request import Names
     from stopgrad.jobs.inputs import Data
     from stopgrad.label_page.api import LabelPage
-    from stopgrad.labels.objects.arrays import LabelsLike
+    from stopgrad.labels.in_memory.arrays import LabelsLike
     from stopgrad.server.access import Access
 
 HOST = "127.0.0.1"

@@ -29,7 +29,7 @@ from stopgrad.config.adapt import AdaptSettings
 from stopgrad.config.flags import Device
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.sources import Skipped
-from stopgrad.data.sources.objects import ImagesLike, as_data
+from stopgrad.data.sources.in_memory import ImagesLike, as_data
 from stopgrad.embedding import pipeline as embedding
 from stopgrad.embedding._result import Embedding
 from stopgrad.embedding.cache import VectorCache

@@ -11,7 +11,7 @@ from stopgrad._utils.progress import display
 from stopgrad.config.flags import Precision
 from stopgrad.data.files.storage import Place, place_of
 from stopgrad.data.sources import listed_once
-from stopgrad.data.sources.objects import is_object
+from stopgrad.data.sources.in_memory import holds_images
 from stopgrad.embedding import pipeline as embedding
 from stopgrad.embedding._result import Embedding
 from stopgrad.embedding.cache import Options
@@ -98,7 +98,7 @@ def embed(
 
 def _output(out: str | Path | None, thumbnails: bool) -> Place | None:
     """Return the file that `embed` writes, if any."""
-    if is_object(out):
+    if holds_images(out):
         raise UsageError("embed: the second argument is the file to write; give images as data=images")
     if thumbnails and (out is None or place_of(out).suffix.lower() != ".parquet"):
         raise UsageError("--thumbnails: needs an --out that ends in .parquet")

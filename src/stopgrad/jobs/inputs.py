@@ -17,9 +17,9 @@ from stopgrad.config import flags
 from stopgrad.config.parse import merge
 from stopgrad.data.finding.data_names import data_name, folder_of
 from stopgrad.data.sources import DataSettings
-from stopgrad.data.sources.objects import ImagesLike, as_data, is_settings, labels_in_order
+from stopgrad.data.sources.in_memory import ImagesLike, as_data, is_settings, labels_in_order
 from stopgrad.errors import UsageError, first_line
-from stopgrad.labels.objects.arrays import LabelsLike
+from stopgrad.labels.in_memory.arrays import LabelsLike
 from stopgrad.labels.record.defaults import is_copy
 from stopgrad.labels.record.derived import with_present_labels
 from stopgrad.labels.record.record import Record
@@ -103,7 +103,7 @@ class Inputs:
             return settings
 
     @property
-    def has_objects(self) -> bool:
+    def from_python(self) -> bool:
         """Whether the images or the network are Python objects, which no other process has."""
         return self.module is not None or "opened" in self.data
 

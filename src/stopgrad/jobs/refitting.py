@@ -11,7 +11,7 @@ from stopgrad.data.sources import (
 )
 from stopgrad.jobs import new_runs
 from stopgrad.jobs.inputs import Data, Inputs, data_settings, job
-from stopgrad.labels.objects.arrays import LabelsLike
+from stopgrad.labels.in_memory.arrays import LabelsLike
 from stopgrad.report.notebook import Summary
 from stopgrad.stored.run import RunFolder
 

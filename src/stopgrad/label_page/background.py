@@ -42,7 +42,7 @@ from stopgrad.jobs.labelling.sampler import Question, SharesEstimate
 from stopgrad.jobs.tables import check_result
 from stopgrad.label_page.device_lock import DEVICE
 from stopgrad.label_page.process import Job, Step, reason_of
-from stopgrad.labels.objects.arrays import LabelsLike
+from stopgrad.labels.in_memory.arrays import LabelsLike
 from stopgrad.labels.record.known import KnownLabels
 from stopgrad.labels.record.record import Record
 from stopgrad.runs.memory import trim_heap
@@ -319,7 +319,7 @@ class Background:
 
         self._unless_cancelled()
         made.append(out)
-        if not self.work.inputs.has_objects:
+        if not self.work.inputs.from_python:
             return self._in_process(IMPROVING, call, meanwhile)
         with DEVICE.for_background():
             return call()
@@ -351,7 +351,7 @@ class Background:
         A large folder gets a process, since it takes long and may need more vectors.
         """
         work, given = self.work, self.work.inputs
-        if given.has_objects or (len(work.record.ids) < LARGE and work.supply.cheap is None):
+        if given.from_python or (len(work.record.ids) < LARGE and work.supply.cheap is None):
             with DEVICE.for_background():
                 return call(work.source, work.record)
         opened = partial(_opened, call, given.run, given.data, work.table, given.device)
@@ -383,7 +383,7 @@ class Background:
             chosen = work.record.left_out() if self._without is None else self._without
             without = [name for name in chosen if name in classes] if "report" in also else []
             call = partial(call, **also, without=without)
-            if given.has_objects:
+            if given.from_python:
                 with DEVICE.for_background():
                     result = call(model=given.module)
             else:

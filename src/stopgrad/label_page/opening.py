@@ -15,7 +15,7 @@ from stopgrad.jobs.labelling._improvement import with_newest_run
 from stopgrad.jobs.labelling._new_run import new_run_for
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.label_page.api import LabelPage
-from stopgrad.labels.objects.arrays import LabelsLike
+from stopgrad.labels.in_memory.arrays import LabelsLike
 from stopgrad.networks._given import unused_model
 
 

@@ -15,6 +15,7 @@ MOVED = {
     "stopgrad.answers.model:Model": "stopgrad.classifiers.model:Model",
     "stopgrad.data.sources.buckets.url:Url": "stopgrad.data.files.buckets.url:Url",
     "stopgrad.data.sources.decoding.reading:Reading": "stopgrad.data.decoding.reading:Reading",
+    "stopgrad.data.sources.objects:Images": "stopgrad.data.sources.in_memory:Images",
     "stopgrad.data.sources.reading:Reading": "stopgrad.data.decoding.reading:Reading",
     "stopgrad.data.sources.settings:DataSettings": "stopgrad.data.settings:DataSettings",
     "stopgrad.data.sources.settings:Opened": "stopgrad.data.settings:Opened",

@@ -31,7 +31,7 @@ from stopgrad.data.sources import (
     load_all,
     load_dataset,
 )
-from stopgrad.data.sources.objects import ImagesLike, as_data, names_objects
+from stopgrad.data.sources.in_memory import ImagesLike, as_data, names_in_memory
 from stopgrad.data.splits.partition import Partition
 from stopgrad.data.splits.splits_file import Kept
 from stopgrad.data.views import preset
@@ -235,7 +235,7 @@ def _of_runs(
     @cache
     def images(reading: Reading, fit: Fit) -> tuple[ArrayPart, Partition | None]:
         """Return the images; if a run has learned from this source, those that it has held out."""
-        if not any(learned) and (folder_of(source) is not None or names_objects(source)):
+        if not any(learned) and (folder_of(source) is not None or names_in_memory(source)):
             cut = source if folder_of(source) is None else source.cut_as(settings[0].data)
             whole = load_all(cut.read_as(reading).fitted(fit))
             every = whole.images

@@ -8,7 +8,7 @@ from typing import Any
 import yaml
 
 from stopgrad._utils.files import to_json, write_text
-from stopgrad.data.sources.objects import PYTHON
+from stopgrad.data.sources.in_memory import PYTHON
 from stopgrad.runs.seen_labels import SeenLabels, all_seen_labels, keep_inherited
 from stopgrad.stored.checkpoint import load_tensors, save_tensors
 from stopgrad.stored.formats import CHEAP_HEAD, CHECKPOINT, SETTINGS

@@ -18,11 +18,11 @@ from stopgrad.data.files.storage import is_folder
 from stopgrad.data.finding.data_names import folder_of, is_own, moved
 from stopgrad.data.settings import RULES
 from stopgrad.data.sources import Dataset, DataSettings, load_all
-from stopgrad.data.sources.objects import has_given_labels
+from stopgrad.data.sources.in_memory import has_given_labels
 from stopgrad.data.splits.splits_file import Kept, keep_splits
 from stopgrad.diagnostics.doctor import FEWEST_IMAGES
 from stopgrad.errors import UsageError
-from stopgrad.labels.objects.arrays import as_first_stored
+from stopgrad.labels.in_memory.arrays import as_first_stored
 from stopgrad.stored.run import RunFolder
 
 log = logging.getLogger(__name__)
@@ -67,13 +67,13 @@ def check_ended(folder: RunFolder, settings: DataSettings) -> None:
     For Python objects this is a `UsageError`. A folder gets a warning, since scripts repeat their
     ``--resume`` while it changes.
     """
-    kept, objects = Kept.read(folder.splits), settings.opened.images is not None
-    if kept is None or not (objects or folder_of(settings)):
+    kept, in_memory = Kept.read(folder.splits), settings.opened.images is not None
+    if kept is None or not (in_memory or folder_of(settings)):
         return
     try:
         _check_unchanged(folder, settings, kept)
     except UsageError as error:
-        if objects:
+        if in_memory:
             raise
         warn(f"{error}. The run has ended, and its earlier result stands")
 

@@ -20,9 +20,9 @@ from stopgrad.data.files.identity import OF_PIXELS, checksum_of_values
 from stopgrad.data.files.storage import place_of
 from stopgrad.data.files.stores import Files
 from stopgrad.data.finding.data_names import folder_of, is_own
-from stopgrad.data.objects.store import Objects
+from stopgrad.data.in_memory.store import InMemory
 from stopgrad.data.sources import ArrayPart, Dataset, DataSettings, Part
-from stopgrad.data.sources.objects import PYTHON
+from stopgrad.data.sources.in_memory import PYTHON
 from stopgrad.data.splits.holdout import TRAIN
 from stopgrad.data.splits.partition import Partition
 from stopgrad.data.splits.splits_file import Kept
@@ -217,8 +217,8 @@ class _Search:
             self._read[unread] = True
         for seen in seen_labels:
             if id(seen) not in self._named:
-                self._named[id(seen)] = self._by_name(seen) | self._files_among_objects(seen)
-            found |= self._objects_among_files(seen, checked)
+                self._named[id(seen)] = self._by_name(seen) | self._files_in_memory(seen)
+            found |= self._in_memory_among_files(seen, checked)
             found |= self._named[id(seen)] | np.isin(
                 self._checksums, [*filter(None, seen.checksums.values())]
             )
@@ -251,9 +251,9 @@ class _Search:
         known = _checksums_of(self._kept) if self._is_own else {}
         return np.array([known.get(name, 0) for name in self._names], np.int64)
 
-    def _files_among_objects(self, seen: SeenLabels) -> Mask:
-        """Return the objects with the pixels of the files of ``seen``; all, if those cannot be read again."""
-        if not isinstance(self._store, Objects) or _is_of_objects(seen):
+    def _files_in_memory(self, seen: SeenLabels) -> Mask:
+        """Return the images with the pixels of the files of ``seen``; all, if those cannot be read again."""
+        if not isinstance(self._store, InMemory) or _was_in_memory(seen):
             return np.zeros(len(self._part), bool)
         files = Files(place_of(seen.data), seen.checksums)
         known = []
@@ -263,10 +263,10 @@ class _Search:
             known.append(checksum)
         return np.isin(self._checksums, known)
 
-    def _objects_among_files(self, seen: SeenLabels, checked: Mask) -> Mask:
-        """Return the ``checked`` files with the pixels of the objects of ``seen``."""
+    def _in_memory_among_files(self, seen: SeenLabels, checked: Mask) -> Mask:
+        """Return the ``checked`` files with the pixels of the images in memory of ``seen``."""
         found = np.zeros(len(self._part), bool)
-        if _is_of_objects(seen) and not isinstance(self._store, Objects):
+        if _was_in_memory(seen) and not isinstance(self._store, InMemory):
             known = set(seen.checksums.values())
             found[checked] = [self._of_row(row) in known for row in self._rows[checked].tolist()]
         return found
@@ -302,7 +302,7 @@ class _Search:
         return named & may_be_copies(root, place_of(seen.data), pairs)
 
 
-def _is_of_objects(seen: SeenLabels) -> bool:
+def _was_in_memory(seen: SeenLabels) -> bool:
     return seen.data.startswith(f"{PYTHON}:") and max(seen.checksums.values()) >= OF_PIXELS
 
 

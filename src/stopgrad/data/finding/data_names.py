@@ -10,7 +10,7 @@ from stopgrad.data.files.storage import Place, exists, place_of, relative, resol
 from stopgrad.data.finding.folder_index import has_images
 from stopgrad.data.settings import DataSettings
 from stopgrad.data.sources import DATASETS, is_data_set
-from stopgrad.data.sources.objects import PYTHON
+from stopgrad.data.sources.in_memory import PYTHON
 from stopgrad.data.splits.splits_file import Kept
 from stopgrad.errors import MissingExtra, ReadFailure
 

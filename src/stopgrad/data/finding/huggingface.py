@@ -41,8 +41,8 @@ from stopgrad.data.parts import FilePart, held_out_count
 from stopgrad.data.settings import NONE, DataSettings, fit_of
 from stopgrad.data.skipped import Skipped
 from stopgrad.errors import UsageError, unknown
+from stopgrad.labels.in_memory.columns import cells_in_columns, rows_of_cells
 from stopgrad.labels.interpreter import interpret
-from stopgrad.labels.objects.columns import cells_in_columns, rows_of_cells
 from stopgrad.labels.tables.table_columns import find_roles
 
 log = logging.getLogger(__name__)

@@ -28,7 +28,7 @@ from stopgrad.data.finding.webdataset import find_webdataset
 from stopgrad.data.parts import ArrayPart, FilePart, Part, hold_out
 from stopgrad.data.settings import NONE, DataSettings
 from stopgrad.data.skipped import Skipped
-from stopgrad.data.sources.objects import PYTHON, find_objects
+from stopgrad.data.sources.in_memory import PYTHON, find_in_memory
 from stopgrad.data.splits import legacy_rules
 from stopgrad.data.splits.holdout import divide, partition_of
 from stopgrad.data.splits.partition import PARTS, Partition
@@ -93,7 +93,7 @@ DATASETS: dict[str, Callable[[DataSettings], LoadedData | Found]] = {
     ILSVRC: find_imagenet,
     "hf": find_huggingface,
     "webdataset": find_webdataset,
-    PYTHON: find_objects,
+    PYTHON: find_in_memory,
 }
 
 IMAGENET_MEAN, IMAGENET_STD = (0.485, 0.456, 0.406), (0.229, 0.224, 0.225)

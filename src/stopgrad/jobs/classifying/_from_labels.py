@@ -28,7 +28,7 @@ from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.model_files import FILE, SavedModel, encoder_digest
 from stopgrad.jobs.model_metadata import ModelMetadata, labels_digest, table_digest
 from stopgrad.jobs.reports import stop_scoring_subfolders
-from stopgrad.labels.objects.arrays import is_in_memory
+from stopgrad.labels.in_memory.arrays import is_in_memory
 from stopgrad.labels.record.defaults import COLUMNS, OF_SHAPES
 from stopgrad.labels.record.known import KnownLabels
 from stopgrad.labels.record.record import Record

@@ -12,7 +12,7 @@ from stopgrad._utils.order import natural
 from stopgrad.classifiers.labels import AUDITED, CHOSEN, CONFIRMED, DIRECTED, GIVEN, RANDOM, Ints, lots_of
 from stopgrad.classifiers.trust import is_untested, untested_note
 from stopgrad.data.finding.data_names import path_of
-from stopgrad.data.sources.objects import PYTHON
+from stopgrad.data.sources.in_memory import PYTHON
 from stopgrad.data.thumbnails import small_jpegs
 from stopgrad.data.usual_names import counted
 from stopgrad.jobs.classifying._classification import Classification

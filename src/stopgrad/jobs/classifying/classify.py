@@ -16,7 +16,7 @@ from stopgrad.jobs.classifying._outputs import OutputFiles
 from stopgrad.jobs.classifying.classified import Classified
 from stopgrad.jobs.classifying.shares import add_shares
 from stopgrad.jobs.inputs import Data, Inputs, data_changes, job
-from stopgrad.labels.objects.arrays import LabelsLike
+from stopgrad.labels.in_memory.arrays import LabelsLike
 
 
 @job()

@@ -35,7 +35,7 @@ from stopgrad.jobs.finetuning.folders import TrainingFolders, check_labels
 from stopgrad.jobs.finetuning.window import best_window
 from stopgrad.jobs.inputs import Data, Inputs, data_changes, job
 from stopgrad.jobs.reports import stop_scoring_subfolders
-from stopgrad.labels.objects.arrays import LabelsLike
+from stopgrad.labels.in_memory.arrays import LabelsLike
 from stopgrad.labels.record.known import KnownLabels
 from stopgrad.labels.record.record import Record
 from stopgrad.migrations.finetuning import take_up_delivery

@@ -12,15 +12,15 @@ import numpy as np
 
 from stopgrad.adaptation.late_labels import LateLabels
 from stopgrad.classifiers.labels import RANDOM, Ints, Mask
-from stopgrad.data.sources.objects import as_data, labels_in_order
+from stopgrad.data.sources.in_memory import as_data, labels_in_order
 from stopgrad.data.usual_names import counted, some
 from stopgrad.errors import UsageError
 from stopgrad.jobs.finetuning.data_options import for_first_folder, with_optional
 from stopgrad.jobs.finetuning.withheld import withheld, without
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inputs import Data, Inputs, data_changes, data_settings
+from stopgrad.labels.in_memory.arrays import LabelsLike
 from stopgrad.labels.interpreter import same
-from stopgrad.labels.objects.arrays import LabelsLike
 from stopgrad.labels.record.defaults import Defaults
 from stopgrad.labels.record.known import KnownLabels
 from stopgrad.labels.record.places import Places, are_own

@@ -11,7 +11,7 @@ from stopgrad.data.settings import NONE
 from stopgrad.jobs.classifying._own_tables import pass_tables_on
 from stopgrad.jobs.inputs import Inputs, data_settings
 from stopgrad.jobs.labelling._new_run import REQUEST
-from stopgrad.labels.objects.arrays import LabelsLike
+from stopgrad.labels.in_memory.arrays import LabelsLike
 from stopgrad.labels.record.places import are_own
 from stopgrad.report.finetuned import headline
 from stopgrad.runs.lineage import newest, record_successor
@@ -35,9 +35,9 @@ class Improvement(NamedTuple):
     finetunes: bool
 
     @classmethod
-    def of(cls, is_adapted: bool, images: int, has_objects: bool) -> "Improvement | None":
+    def of(cls, is_adapted: bool, images: int, from_python: bool) -> "Improvement | None":
         """Return the steps for a run's own folder, if any. Python objects cannot pass to a training."""
-        finetunes = not has_objects and (images >= FEWEST_IMAGES or not is_adapted)
+        finetunes = not from_python and (images >= FEWEST_IMAGES or not is_adapted)
         return cls(is_adapted, finetunes) if is_adapted or finetunes else None
 
     @property

@@ -16,7 +16,7 @@ from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.labelling._improvement import Improvement, finetuned
 from stopgrad.jobs.labelling.figures import assess
 from stopgrad.jobs.labelling.labelling import Labelling
-from stopgrad.labels.objects.arrays import LabelsLike
+from stopgrad.labels.in_memory.arrays import LabelsLike
 
 
 def improvement_of(work: Labelling) -> Improvement | None:
@@ -24,7 +24,7 @@ def improvement_of(work: Labelling) -> Improvement | None:
     source = work.encoder
     if not isinstance(source, ImageSource) or not source.own or folder_of(source.settings) is None:
         return None
-    return Improvement.of(source.loaded.learner is None, len(work.record.ids), work.inputs.has_objects)
+    return Improvement.of(source.loaded.learner is None, len(work.record.ids), work.inputs.from_python)
 
 
 def has_wrong_guess(work: Labelling) -> bool:

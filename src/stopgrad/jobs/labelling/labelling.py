@@ -28,7 +28,7 @@ from stopgrad.jobs.labelling._watch import FolderWatch
 from stopgrad.jobs.labelling.checker import Checker
 from stopgrad.jobs.labelling.sampler import Sampler
 from stopgrad.jobs.reports import stop_scoring_subfolders
-from stopgrad.labels.objects.arrays import LabelsLike
+from stopgrad.labels.in_memory.arrays import LabelsLike
 from stopgrad.labels.record.known import KnownLabels
 from stopgrad.labels.record.record import Record
 

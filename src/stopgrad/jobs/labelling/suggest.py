@@ -29,7 +29,7 @@ from stopgrad.jobs.labelling.commands import described
 from stopgrad.jobs.labelling.directed import next_directed
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.jobs.tables import check_table
-from stopgrad.labels.objects.arrays import LabelsLike
+from stopgrad.labels.in_memory.arrays import LabelsLike
 from stopgrad.labels.record.known import KnownLabels
 from stopgrad.labels.tables.sheet import Sheet
 

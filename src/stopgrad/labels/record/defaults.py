@@ -8,7 +8,7 @@ from typing import Any
 from stopgrad.data.files.storage import Place, place_of, resolved
 from stopgrad.data.settings import NONE
 from stopgrad.data.sources import DataSettings
-from stopgrad.labels.objects.arrays import LabelsLike
+from stopgrad.labels.in_memory.arrays import LabelsLike
 from stopgrad.labels.record.places import Places
 from stopgrad.runs.images import without_columns
 from stopgrad.runs.loading import LoadedRun

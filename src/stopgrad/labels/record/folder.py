@@ -13,7 +13,7 @@ from stopgrad.data.files.stores import Files
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.settings import NONE
 from stopgrad.data.sources import AllImages, DataSettings, load_all
-from stopgrad.data.sources.objects import names_objects
+from stopgrad.data.sources.in_memory import names_in_memory
 from stopgrad.data.splits.scenes import with_scenes
 from stopgrad.data.tiles.grid import file_of
 from stopgrad.data.tiles.store import Tiles
@@ -49,7 +49,7 @@ class Folder:
         if (root := folder_of(settings)) is not None:
             settings = without_label_rasters(settings, settings.labels, root)
         bare = without_columns(settings).but(labels=NONE)
-        if root is None and not names_objects(settings):
+        if root is None and not names_in_memory(settings):
             return replace(cls._of(settings, load_all(settings)), listed=None)
         if root is not None and settings.labels is not None:
             return cls._of(settings, load_all(bare))

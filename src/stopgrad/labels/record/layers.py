@@ -11,8 +11,8 @@ from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.settings import NONE, RULES
 from stopgrad.data.sources import DataSettings
 from stopgrad.errors import ReadFailure, UsageError
+from stopgrad.labels.in_memory.arrays import LabelsLike, is_in_memory, table_for
 from stopgrad.labels.interpreter import same
-from stopgrad.labels.objects.arrays import LabelsLike, is_in_memory, table_for
 from stopgrad.labels.record.defaults import COLUMNS, OF_SHAPES, Defaults
 from stopgrad.labels.record.folder import Folder
 from stopgrad.labels.record.places import Places, link_to

@@ -31,13 +31,13 @@ from stopgrad.data.files.storage import Place, resolved
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.settings import NONE
 from stopgrad.data.sources import DataSettings
-from stopgrad.data.sources.objects import names_objects, without_own_labels
+from stopgrad.data.sources.in_memory import names_in_memory, without_own_labels
 from stopgrad.data.usual_names import counted, some
 from stopgrad.errors import UsageError
 from stopgrad.labels.folders.folder_tables import without_label_rasters
+from stopgrad.labels.in_memory.arrays import LabelsLike, is_in_memory
 from stopgrad.labels.interpreter import same
 from stopgrad.labels.label_kinds import check_repeats
-from stopgrad.labels.objects.arrays import LabelsLike, is_in_memory
 from stopgrad.labels.record import sharing
 from stopgrad.labels.record.audit_file import AuditFiles
 from stopgrad.labels.record.copied_audit import folder_of_audit
@@ -83,7 +83,7 @@ class Record:
             for table in (settings.labels, None if is_in_memory(labels) else labels, self._places.added_to):
                 settings = without_label_rasters(settings, None if table is None else str(table), root)
         self.settings = settings.but(labels=NONE) if no_table and root else settings
-        replaces_own = names_objects(settings) and settings.labels is None and is_in_memory(labels)
+        replaces_own = names_in_memory(settings) and settings.labels is None and is_in_memory(labels)
         without_own = without_own_labels(self.settings, labels) if replaces_own else self.settings
         has_table = not no_table and any(one is not None for one in (labels, defaults.last, defaults.given))
         self.folder = Folder.find(without_own, has_table)

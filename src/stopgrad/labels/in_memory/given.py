@@ -7,13 +7,13 @@ from typing import Any
 from stopgrad.data.decoding.formats.dicom import GROUP_TAGS
 from stopgrad.data.files.blobs import Texts
 from stopgrad.data.files.storage import place_of
-from stopgrad.data.objects.items import columns_of
-from stopgrad.data.objects.store import Listed, Objects
+from stopgrad.data.in_memory.items import columns_of
+from stopgrad.data.in_memory.store import InMemory, Listed
 from stopgrad.data.settings import NONE, DataSettings
 from stopgrad.errors import UsageError
+from stopgrad.labels.in_memory.arrays import Cells, class_columns, column_of, without_lone_mark
+from stopgrad.labels.in_memory.columns import cells_in_columns, rows_of_cells
 from stopgrad.labels.interpreter import LabelTable, interpret
-from stopgrad.labels.objects.arrays import Cells, class_columns, column_of, without_lone_mark
-from stopgrad.labels.objects.columns import cells_in_columns, rows_of_cells
 from stopgrad.labels.tables.label_table import read_tables
 
 
@@ -27,7 +27,7 @@ class GivenImages:
         labels, groups, batches: what the user has given.
     """
 
-    store: Objects | Listed
+    store: InMemory | Listed
     table: Any = None
     own: Cells | None = None
     labels: Cells | None = None

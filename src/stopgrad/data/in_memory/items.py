@@ -13,8 +13,8 @@ import torch
 from torch.utils.data import ConcatDataset, IterableDataset, Subset
 
 from stopgrad.data.decoding.decode import SUFFIXES, suffix_of
-from stopgrad.data.objects.axes import check_stack
-from stopgrad.data.objects.normalised import Normalisation, stated_by
+from stopgrad.data.in_memory.axes import check_stack
+from stopgrad.data.in_memory.normalised import Normalisation, stated_by
 from stopgrad.errors import UsageError, first_line, unknown
 
 

@@ -25,17 +25,17 @@ from stopgrad.data.decoding.reading import Range
 from stopgrad.data.files.caches.file_checks import Checks, Ints
 from stopgrad.data.files.identity import factor_to_8_bits, pixel_checksum
 from stopgrad.data.files.stores import Files, Store
-from stopgrad.data.objects import axes
-from stopgrad.data.objects.items import Items, is_a
-from stopgrad.data.objects.normalised import ADVICE, Normalisation, look_normalised, normalisation_of
+from stopgrad.data.in_memory import axes
+from stopgrad.data.in_memory.items import Items, is_a
+from stopgrad.data.in_memory.normalised import ADVICE, Normalisation, look_normalised, normalisation_of
 from stopgrad.errors import ReadFailure, UsageError, first_line
-from stopgrad.labels.objects.arrays import label_of_item
+from stopgrad.labels.in_memory.arrays import label_of_item
 
 TRIED = 16
 """So many images show the order of the axes, and whether a data set changes its images at random."""
 _locks: defaultdict[int, threading.Lock] = defaultdict(threading.Lock)
 """Users' data sets expect one thread at a time. A forked process must not inherit a lock that is held."""
-_opened: "WeakSet[Objects]" = WeakSet()
+_opened: "WeakSet[InMemory]" = WeakSet()
 
 
 class Listed(Files):
@@ -65,7 +65,7 @@ class Listed(Files):
         return super().name(row) + self._repeats.get(row, "")
 
 
-class Objects(Store):
+class InMemory(Store):
     """Images that are taken from a user's object whenever they are needed. Their names are their positions.
 
     An object has no time of modification. So all images are read once, one at a time, and known by a hash of
@@ -102,7 +102,7 @@ class Objects(Store):
         self._look_normalised = not self._normalisations and self._suggest_normalize(first)
         self.digest = hashlib.sha256(self._digests.data).hexdigest()
         self._range: Range | None = None
-        self._original: Objects | None = None  # keeps it in `_opened`
+        self._original: InMemory | None = None  # keeps it in `_opened`
         _opened.add(self)
 
     def __len__(self) -> int:
@@ -138,13 +138,13 @@ class Objects(Store):
         """Return the `pixel_checksum` of some images."""
         return self._checksums[rows]
 
-    def for_range(self, given: Range | None) -> "Objects":
+    def for_range(self, given: Range | None) -> "InMemory":
         """Return the store for a ``data.range``. Unless that has numbers, 8-bit pixels in floats get 8 bits.
 
         They then give the same vectors as their files, also after ``Normalize``. If a range is still to be
         measured, this must hold for all images, and they must not be dark counts that stay below 256.
         """
-        store = object.__new__(Objects)
+        store = object.__new__(InMemory)
         vars(store).update(vars(self), checks=copy.deepcopy(self.checks), _range=given, _original=self)
         types = store.checks.forms[:, 1]
         all_fit = self._factors[types > 0].all() and self._brightest >= 128
@@ -248,7 +248,7 @@ def _digest_of(source: Raster | io.BytesIO) -> int:
     return int.from_bytes(digest.digest()[:8]) >> 1
 
 
-def _opened_here(digest: str, given: Range | None) -> Objects:
+def _opened_here(digest: str, given: Range | None) -> InMemory:
     for store in list(_opened):
         if store.digest == digest:
             return store.for_range(given)

@@ -6,12 +6,11 @@ from itertools import islice
 from typing import Any
 
 from stopgrad.data.assemble import FEWEST
-from stopgrad.data.objects.items import columns_of, is_a, with_images
+from stopgrad.data.in_memory.items import columns_of, is_a, with_images
 from stopgrad.data.settings import NONE, DataSettings
 from stopgrad.errors import UsageError
 from stopgrad.labels.folders.folder_layout import FEWEST_GROUPS
-from stopgrad.labels.interpreter import Rows, meanings, named_classes
-from stopgrad.labels.objects.arrays import (
+from stopgrad.labels.in_memory.arrays import (
     Cell,
     Cells,
     answers_in,
@@ -20,6 +19,7 @@ from stopgrad.labels.objects.arrays import (
     column_of,
     is_single,
 )
+from stopgrad.labels.interpreter import Rows, meanings, named_classes
 from stopgrad.labels.tables.spreadsheet import LOOKED_AT, clean
 from stopgrad.labels.tables.table_columns import HEADINGS, Columns, find_roles, heading
 

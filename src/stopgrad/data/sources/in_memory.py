@@ -1,7 +1,7 @@
 """Images that are given as Python objects.
 
-Stored settings hold only text. So `as_data` names the objects ``python:HASH``, and puts them beside that
-name into ``data.opened``, where `find_objects` finds them.
+Stored settings hold only text. So `as_data` names them ``python:HASH``, and puts them beside that
+name into ``data.opened``, where `find_in_memory` finds them.
 """
 
 import os
@@ -17,14 +17,14 @@ from pydantic import ValidationError
 from stopgrad.data.assemble import Found
 from stopgrad.data.files.storage import Url, is_folder, place_of
 from stopgrad.data.finding.folder import find_folder
-from stopgrad.data.objects.axes import checked
-from stopgrad.data.objects.items import columns_of, items_of
-from stopgrad.data.objects.store import Listed, Objects
+from stopgrad.data.in_memory.axes import checked
+from stopgrad.data.in_memory.items import columns_of, items_of
+from stopgrad.data.in_memory.store import InMemory, Listed
 from stopgrad.data.settings import NONE, DataSettings, Opened
 from stopgrad.errors import UsageError
 from stopgrad.labels.batches import batches_in_paths
 from stopgrad.labels.copies import with_copies
-from stopgrad.labels.objects.arrays import (
+from stopgrad.labels.in_memory.arrays import (
     Cells,
     by_position,
     is_in_memory,
@@ -32,7 +32,7 @@ from stopgrad.labels.objects.arrays import (
     stored_table,
     table_for,
 )
-from stopgrad.labels.objects.given import GivenImages, table_about
+from stopgrad.labels.in_memory.given import GivenImages, table_about
 
 PYTHON = "python"
 ImagesLike: TypeAlias = Any
@@ -72,14 +72,14 @@ class Images:
     batches: Any = field(default=None, repr=False)
 
 
-def is_object(images: ImagesLike) -> bool:
+def holds_images(images: ImagesLike) -> bool:
     """Whether these are the images themselves, and not a place or settings that name them."""
     if is_settings(images):
-        return is_object(images.get("name"))
+        return holds_images(images.get("name"))
     return not isinstance(images, str | os.PathLike | Url | None)
 
 
-def names_objects(settings: DataSettings) -> bool:
+def names_in_memory(settings: DataSettings) -> bool:
     """Whether settings have a name of `as_data`."""
     return settings.name.startswith(f"{PYTHON}:")
 
@@ -90,7 +90,7 @@ def has_given_labels(settings: DataSettings) -> bool:
 
 
 def without_own_labels(settings: DataSettings, labels: Any) -> DataSettings:
-    """Return settings that read no labels of some objects, since ``labels`` in memory replace them."""
+    """Return settings that read no labels of images in memory, since ``labels`` in memory replace them."""
     opened = settings.opened
     if isinstance(labels, Cells):  # their column must not be taken for groups
         opened = opened.but(images=replace(opened.images, labels=labels))
@@ -116,7 +116,7 @@ def as_data(images: ImagesLike, **about: Any) -> dict[str, Any]:
     if (table := _table_of(given, settings)) is not None:
         settings["labels"], given = table, replace(given, labels=None)
     name = given.images
-    if is_object(given.images):
+    if holds_images(given.images):
         opened = _open(given)
         name, settings["opened"] = f"{PYTHON}:{opened.store.digest[:16]}", Opened(opened)
     elif given.labels is not None or given.groups is not None:
@@ -132,10 +132,10 @@ def as_data(images: ImagesLike, **about: Any) -> dict[str, Any]:
 
 
 def labels_in_order(labels: Any, images: ImagesLike, data: Mapping[str, Any]) -> Any:
-    """Return a label for each of some objects, for which `as_data` gave ``data``. Tables stay as given."""
+    """Return a label for each image in memory, for which `as_data` gave ``data``. Tables stay as given."""
     images = images.get("name") if is_settings(images) else images
     images = images.images if isinstance(images, Images) else images
-    if labels is None or not is_object(images) or _is_table(labels, images):
+    if labels is None or not holds_images(images) or _is_table(labels, images):
         return labels
     cells = _in_order("labels", labels, images, data["opened"].images.store)
     return cells.as_chosen() if isinstance(labels, str) else cells
@@ -145,14 +145,14 @@ def _is_table(labels: Any, images: Any) -> bool:
     """Whether labels name their images, and are not in their order."""
     if isinstance(labels, str | os.PathLike | Url):
         return labels not in columns_of(images)
-    return names_images(labels, images if is_object(images) else None)
+    return names_images(labels, images if holds_images(images) else None)
 
 
 def _table_of(given: Images, settings: Mapping[str, Any]) -> str | None:
-    """Return ``data.labels``, unless the labels are in the order of some objects."""
+    """Return ``data.labels``, unless the labels are in the order of images in memory."""
     if _is_table(labels := given.labels, given.images):
         return str(stored_table(table_for(labels, (), None, chosen=True)) if is_in_memory(labels) else labels)
-    if labels is None or given.images is None or is_object(given.images):
+    if labels is None or given.images is None or holds_images(given.images):
         return None
     if not is_folder(root := place_of(settings.get("dir") or given.images)):
         return None
@@ -170,7 +170,7 @@ def _open(given: Images) -> GivenImages:
     items = items_of(given.images, axes, given.column)
     if not items.count:
         raise UsageError("images: there are none")
-    store = Listed(items.paths) if items.paths else Objects(items, axes)
+    store = Listed(items.paths) if items.paths else InMemory(items, axes)
     labels, groups, batches = (
         None if values is None else _in_order(what, values, given.images, store)
         for what, values in (("labels", given.labels), ("groups", given.groups), ("batches", given.batches))
@@ -179,12 +179,12 @@ def _open(given: Images) -> GivenImages:
     return GivenImages(store, table, _own_labels(store), labels, groups, batches)
 
 
-def _in_order(what: str, values: Any, images: Any, store: Objects | Listed) -> Cells:
+def _in_order(what: str, values: Any, images: Any, store: InMemory | Listed) -> Cells:
     ids = list(map(store.name, range(len(store))))
     return by_position(what, values, images, ids, store.root if isinstance(store, Listed) else None)
 
 
-def _own_labels(store: Objects | Listed) -> Cells | None:
+def _own_labels(store: InMemory | Listed) -> Cells | None:
     """Return the labels that came with the items. Some data sets give an index or a name there instead."""
     if isinstance(store, Listed) or (distinct := set(store.labels)) == {None}:
         return None
@@ -192,7 +192,7 @@ def _own_labels(store: Objects | Listed) -> Cells | None:
     return None if are_ids else Cells(store.labels, classes=sorted(store.classes))
 
 
-def find_objects(settings: DataSettings) -> Found:
+def find_in_memory(settings: DataSettings) -> Found:
     """Return the images that `as_data` has named; `UsageError` if that was in an earlier call."""
     opened: GivenImages | None = settings.opened.images
     if opened is None:
@@ -200,11 +200,11 @@ def find_objects(settings: DataSettings) -> Found:
             "these images were given as a Python object, which a run does not store; give them again with "
             "data=, or name a folder"
         )
-    allowed = ["labels", "group", "batch", *(["channel_files"] if isinstance(opened.store, Objects) else [])]
+    allowed = ["labels", "group", "batch", *(["channel_files"] if isinstance(opened.store, InMemory) else [])]
     if refused := [name for name in settings.for_folders if name not in allowed]:
         raise UsageError(f"data.{refused[0]}: needs a folder of images, not a Python object")
-    store = opened.store.for_range(settings.range) if isinstance(opened.store, Objects) else opened.store
+    store = opened.store.for_range(settings.range) if isinstance(opened.store, InMemory) else opened.store
     rows = np.arange(len(store))
     found = Found.unlabelled(store, store.checks, rows).labelled(table_about(opened, settings))
-    found = with_copies(found, store.origins if isinstance(store, Objects) else store.paths, settings)
+    found = with_copies(found, store.origins if isinstance(store, InMemory) else store.paths, settings)
     return replace(found, batches=found.batches or batches_in_paths(store, rows.tolist(), settings))

@@ -17,7 +17,7 @@ from torchvision.datasets import ImageFolder
 
 import stopgrad as sg
 from stopgrad.data.sources import DataSettings, FilePart, load_all
-from stopgrad.data.sources.objects import as_data
+from stopgrad.data.sources.in_memory import as_data
 from stopgrad.data.workers import processes
 from stopgrad.embedding.keys import content_key, keys_of
 from stopgrad.errors import UsageError

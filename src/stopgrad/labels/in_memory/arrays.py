@@ -19,7 +19,7 @@ from stopgrad.data.decoding.decode import SUFFIXES, suffix_of
 from stopgrad.data.files.blobs import Texts
 from stopgrad.data.files.caches.space import tables_folder
 from stopgrad.data.files.storage import Place, Url
-from stopgrad.data.objects.items import columns_of, is_a
+from stopgrad.data.in_memory.items import columns_of, is_a
 from stopgrad.data.tiles.grid import parsed
 from stopgrad.errors import UsageError, unknown
 from stopgrad.labels.interpreter import named_classes
