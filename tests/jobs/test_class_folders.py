@@ -1,5 +1,6 @@
 """`classify` sorts images into class folders, and never harms a file."""
 
+import json
 import os
 import shutil
 import tarfile
@@ -214,3 +215,34 @@ def test_tiles_keep_their_values(dtype, suffix, prepared, in_scratch):
     tile = f"sorted/wood/a.tif_x32_y16_s16.{suffix}"
     values = np.asarray(Image.open(tile)) if suffix == "png" else tifffile.imread(tile).transpose(1, 2, 0)
     np.testing.assert_array_equal(values, scene[16:32, 32:])
+
+
+@pytest.mark.parametrize("second", ["later", "photos"])
+@pytest.mark.parametrize("version", [1, 2])
+def test_a_second_plate_leaves_the_copies_of_the_first_even_if_both_have_blanks(originals, second, version):
+    draw("photos", {f"blank{number}.png": [0, 0, 0] for number in range(3)})
+    sort()
+    if version == 1:
+        lines = map(json.loads, Path("sorted", LIST).read_text("utf-8").splitlines()[1:])
+        old = [{"format": 1}, *(line[:3] for line in lines)]
+        Path("sorted", LIST).write_text("".join(f"{json.dumps(line)}\n" for line in old), "utf-8")
+    first, blank = files_in("sorted"), "blank0.png" if (second, version) == ("later", 2) else "empty.png"
+    shutil.copyfile("run/classifier.safetensors", "saved.safetensors")
+    if second == "photos":
+        shutil.rmtree("photos")
+    draw(second, {blank: [0, 0, 0], "a.png": [190, 9, 9], "b.png": [9, 190, 9]})
+    for _ in range(2):
+        sort(None, data=second, classifier="saved.safetensors")
+        assert files_in("sorted").items() >= first.items()
+        assert len(files_in("sorted")) == len(first) + 3
+
+
+def test_images_that_have_moved_or_are_sorted_in_parts_get_no_second_copy(originals):
+    sort()
+    sort(None, data="photos/mon", classifier="run")
+    assert sorted(files_in("sorted").values()) == sorted(originals.values())
+    sort()
+    shutil.copytree("photos", "elsewhere")
+    Path("elsewhere/tue/3.png").rename("elsewhere/tue/9.png")
+    sort(None, data="elsewhere", classifier="run")
+    assert files_in("sorted") == expected(originals, {"light/tue_3.png": "light/tue_9.png"})

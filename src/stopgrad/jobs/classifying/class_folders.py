@@ -1,7 +1,7 @@
 """Sort images into a folder for each class, as copies or as links.
 
 A hidden list in the target names each file with its content, and gets that line before the file appears. Only
-a file that still fits its line is ever removed, and only if its image exists elsewhere.
+a file that still fits its line is ever removed, and only if it is a copy of one of the images being sorted.
 """
 
 import hashlib
@@ -13,6 +13,7 @@ import posixpath
 import re
 import shutil
 import unicodedata
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -45,19 +46,26 @@ _NOT_OF_A_USER = (".ds_store", "thumbs.db", "desktop.ini")
 
 
 class _Listed(NamedTuple):
-    """A line of the list. For a link, ``image`` is its target; for a copy both are hashes."""
+    """A line of the list. For a link, ``image`` is its target; for a copy it and ``content`` are hashes.
+
+    ``origin`` is a hash of the original's place, and ``call`` numbers the last call that sorted it. Lists of
+    version 1 have neither.
+    """
 
     file: str
     image: str
     content: str | None
+    origin: str = ""
+    call: int = 0
 
 
 class _Original(NamedTuple):
-    """One file of image ``row``, with its ``path`` if it is a file of its own."""
+    """One file of image ``row``, with its ``path`` if it is a file of its own. See `_Listed` for the rest."""
 
     row: int
     name: str
     path: str | None
+    origin: str = ""
 
 
 @dataclass(frozen=True)
@@ -121,20 +129,23 @@ class ClassFolders:
                 (self.place / NO_INPUT).touch()
             try:
                 with marked([self.place / MARK]):
-                    return self._write(part, classes)
+                    return self._write(part, classes, folder_of(source.settings) or source.settings.name)
             finally:
                 (self.place / UNFINISHED).unlink(missing_ok=True)
 
-    def _write(self, part: Part, classes: Sequence[str]) -> list[str]:
-        originals, listed = list(_originals(part)), self._read_list()
+    def _write(self, part: Part, classes: Sequence[str], folder: object) -> list[str]:
+        if isinstance(folder, Path):
+            folder = _seen_from(self.place, str(folder))
+        originals, listed = list(_originals(part, str(folder))), self._read_list()
+        call = max((one.call for one in listed), default=0) + 1
         with phase("Comparing the class folders", kept=False):
             ours = {one.file: one for one in listed if self._is_unchanged(one)}
             kinds = {one.content is None for one in ours.values()}
             images = {link: [self._image(part, one, link) for one in originals] for link in kinds}
-        present = {image for some_kind in images.values() for image in some_kind}
-        replaceable = {
-            file for file, one in ours.items() if one.image in present or not (self.place / file).exists()
-        }
+        replaceable = {file for file in ours if not (self.place / file).exists()}
+        for link, present in images.items():
+            of_kind = [one for one in ours.values() if (one.content is None) == link]
+            replaceable |= _of_these(of_kind, originals, present)
         staying = sorted(set(self._files()) - replaceable)
 
         names = folder_names(classes, self._no_folders())
@@ -145,9 +156,12 @@ class ClassFolders:
             if (file, ours[file].image) not in right:
                 (self.place / file).unlink()
                 del ours[file]
-        for folder in {posixpath.dirname(one.file) for one in listed}:
+        for emptied in {posixpath.dirname(one.file) for one in listed}:
             with suppress(OSError):  # it is not empty
-                (self.place / folder).rmdir()
+                (self.place / emptied).rmdir()
+        for one, file in zip(originals, wanted, strict=True):
+            if file in ours:
+                ours[file] = ours[file]._replace(origin=one.origin, call=call)
 
         lines = [{KEY: CLASS_FOLDERS.version}, *ours.values()]
         write_text(self.place / LIST, "".join(f"{json.dumps(line)}\n" for line in lines))
@@ -158,11 +172,11 @@ class ClassFolders:
             part.read_ahead(one.row for one, _ in missing),
         ):
             for one, file in missing:
-                self._add(part, one, file, log)
+                self._add(part, one, file, call, log)
                 going.advance(1)
         return self._notes(names, [file for file in staying if file in ours], set(staying) - ours.keys())
 
-    def _add(self, part: Part, original: _Original, file: str, log: IO[str]) -> None:
+    def _add(self, part: Part, original: _Original, file: str, call: int, log: IO[str]) -> None:
         """Write a file under another name, list it, and only then put it in its place."""
         (new := self.place / UNFINISHED).unlink(missing_ok=True)  # it may be a link to an original
         if self.link:
@@ -182,7 +196,7 @@ class ClassFolders:
                     os.utime(new, ns=(status.st_atime_ns, status.st_mtime_ns))
             content = file_digest(new).hex()
             line = _Listed(file, _hash(values) if isinstance(source, Raster) else content, content)
-        log.write(f"{json.dumps(line)}\n")
+        log.write(f"{json.dumps(line._replace(origin=original.origin, call=call))}\n")
         (self.place / file).parent.mkdir(exist_ok=True)
         replace_file(new, self.place / file)
 
@@ -191,9 +205,7 @@ class ClassFolders:
         if link:
             if original.path is None or in_bucket(original.path):
                 return ""
-            with suppress(ValueError):  # on Windows, they may be on different drives
-                return os.path.relpath(os.path.realpath(original.path), str(resolved(self.place) / "class"))
-            return os.path.realpath(original.path)
+            return _seen_from(self.place, original.path)
         if isinstance(source := _opened(part, original), Raster):
             return _hash(_values(source))
         with source:
@@ -204,7 +216,7 @@ class ClassFolders:
         lines = json_lines(file.read_text("utf-8", "replace"))[0] if file.is_file() else []
         if lines and isinstance(lines[0], dict):
             CLASS_FOLDERS.check(lines[0].get(KEY), file)
-        listed = [_Listed(*line) for line in lines if isinstance(line, list) and len(line) == 3]
+        listed = [_Listed(*line) for line in lines if isinstance(line, list) and len(line) in (3, 5)]
         return [one for one in listed if re.fullmatch(r"[^./\\:][^/\\:]*/[^./\\][^/\\]*", str(one.file))]
 
     def _is_unchanged(self, listed: _Listed) -> bool:
@@ -233,6 +245,36 @@ class ClassFolders:
             "files that something else wrote or changed were left as they are": sorted(foreign),
         }
         return [f"{self.place}: {says}: {some(found)}" for says, found in notes.items() if found]
+
+
+def _of_these(listed: Sequence[_Listed], originals: Sequence[_Original], images: Sequence[str]) -> set[str]:
+    """Return the files that stand for some of the ``originals``, whose `_Listed.image` are the ``images``.
+
+    The content alone does not tell, since two plates may each have a blank image. So the original must be in
+    the same place, or else most of what was sorted with it must be here too, as after a move or new names.
+    """
+    present, together = set(images), defaultdict[int, set[str]](set)
+    for one in listed:
+        together[one.call].add(one.image)
+    calls = {call for call, own in together.items() if len(own & present) > max(1, len(own) / 2)}
+    places = {
+        (place, image)
+        for one, image in zip(originals, images, strict=True)
+        for place in (one.origin, one.name)
+    }
+    return {
+        one.file
+        for one in listed
+        if (one.origin or posixpath.basename(one.file), one.image) in places
+        or (one.image in present and (one.call in calls or one.content is None))
+    }
+
+
+def _seen_from(place: Path, path: str) -> str:
+    """Return the way to a file from a class's folder in ``place``. It holds if both move together."""
+    with suppress(ValueError):  # on Windows, they may be on different drives
+        return os.path.relpath(os.path.realpath(path), str(resolved(place) / "class"))
+    return os.path.realpath(path)
 
 
 def folder_names(classes: Iterable[str], taken: Iterable[str] = ()) -> dict[str, str]:
@@ -287,15 +329,18 @@ def _folders_read(source: ImageSource) -> set[Path]:
     return {folder.resolve() for folder in found}
 
 
-def _originals(part: Part) -> Iterator[_Original]:
+def _originals(part: Part, folder: str) -> Iterator[_Original]:
     """Yield the files to write. A name begins with the subfolders of its image."""
     for row in range(len(part)):
         name, files = part.name(row), part.files(row)
+        place = posixpath.normpath(posixpath.join(folder.replace(os.sep, "/"), name))
+        origin = hashlib.sha256(os.fsencode(place)).hexdigest()[:16]
         for path in files:
             file = posixpath.basename(path) if in_bucket(path) else os.path.basename(path)
-            yield _Original(row, _safe(posixpath.join(posixpath.dirname(name), file), LONGEST_FILE), path)
+            flat = _safe(posixpath.join(posixpath.dirname(name), file), LONGEST_FILE)
+            yield _Original(row, flat, path, origin)
         if not files:
-            yield _Original(row, _safe(name, LONGEST_FILE, _added_suffix(part, row)), None)
+            yield _Original(row, _safe(name, LONGEST_FILE, _added_suffix(part, row)), None, origin)
 
 
 def _added_suffix(part: Part, row: int) -> str:
