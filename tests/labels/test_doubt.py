@@ -111,6 +111,8 @@ def test_a_table_keeps_the_classes_that_an_earlier_release_has_read_in_it(data, 
     content = json.loads(record.read_text(encoding="utf-8"))
     content.pop("earlier_classes", None)
     record.write_text(json.dumps(content), encoding="utf-8")
+    for_adapt = load_dataset(DataSettings(name="data", labels=table, workers=0))
+    assert set(for_adapt.classes) == {*KINDS, "doubtful"}
     for cells in (["doubtful"] * 4, [*["doubtful"] * 5, "unsure"]):
         assert set(opened(given(form, cells)).read().labels.classes) == {*KINDS, "doubtful"}
     for cells in (["ring"] * 4, ["doubtful"] * 4):  # it has gone, so this is a new doubt

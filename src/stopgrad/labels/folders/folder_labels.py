@@ -23,7 +23,7 @@ from stopgrad.labels.folders.folder_tables import named_table, table_of
 from stopgrad.labels.interpreter import LabelTable
 from stopgrad.labels.tools.ecotaxa import is_table
 from stopgrad.labels.tools.exports import is_found_by_itself
-from stopgrad.labels.tracking.reader import read_by_content
+from stopgrad.labels.tracking.reader import earlier_classes, read_by_content
 
 
 @dataclass(frozen=True, eq=False)
@@ -86,7 +86,7 @@ def _table(found: Found, folder: ImageFolders, settings: DataSettings) -> LabelT
         classes = {composed(printable(name)) for name in folder.layout.label.values()}
         if (table := read_by_content(file, found, classes, settings)) is not None:
             return table
-        settings = settings.with_classes(classes)
+        settings = settings.with_classes(classes | earlier_classes(file))
     return _by_name(found, folder, settings)
 
 

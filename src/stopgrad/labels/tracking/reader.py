@@ -12,7 +12,7 @@ from stopgrad.errors import UsageError
 from stopgrad.labels.interpreter import LabelTable
 from stopgrad.labels.tables.sheet import Sheet
 from stopgrad.labels.tracking.content import Contents
-from stopgrad.labels.tracking.history import files_in, folder_beside
+from stopgrad.labels.tracking.history import History, files_in, folder_beside
 from stopgrad.labels.tracking.table import Said, Scope, Table
 from stopgrad.stored.run import RunFolder
 
@@ -42,6 +42,11 @@ def read_by_content(
     # a table that is about none of the images is refused when it is read by name
     has_answers = said.sheet is not None and (has_history or (has_answers and bool(said.lines)))
     return _placed(said, contents) if has_answers or said.placed.moved or said.placed.replaced else None
+
+
+def earlier_classes(place: Place) -> set[str]:
+    """Return the `History.earlier_classes` of a table."""
+    return History.read(folder_beside(place)).earlier_classes if isinstance(place, Path) else set()
 
 
 def _has_answers(place: Path) -> bool:
