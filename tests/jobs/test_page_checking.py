@@ -29,8 +29,6 @@ def images(numbers):
 @pytest.fixture
 def page(prepared, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    seeds, generator = iter(range(10**9)), np.random.default_rng  # an audit draws without a seed
-    monkeypatch.setattr(np.random, "default_rng", lambda s=None: generator(next(seeds) if s is None else s))
     prepared(images(range(COUNT)), "run", workers=0)
     Path("data/broken.png").write_bytes(Path("data/0.png").read_bytes()[:60])
     FILE.write_text("id,label,asked\n" + "".join(f"{i}.png,{kind(str(i))},chosen\n" for i in range(GIVEN)))
@@ -90,6 +88,60 @@ def test_the_statement_is_about_the_table_that_classify_writes_also_tomorrow(pag
     page.post("goal", json={"accuracy": 99})
     assert next_round(page)["stage"] != "done"
     assert figures(page)["at_least"] == stated["at_least"]
+
+
+def settled(page):
+    figures(page)
+    while page.background._advance():
+        pass
+    return figures(page)
+
+
+def shares_in(result):
+    return {one["name"]: one["share"] for one in result["classes"]}
+
+
+def test_no_figure_about_the_table_comes_from_the_fit_of_other_labels(page):
+    drawn = go_on(page, "audit")["images"]
+    page.post("labels", json=[one | {"label": kind(one["id"])} for one in drawn[:5]])
+    assert (figures(page)["audited"], figures(page)["kept"]) == (5, None)
+    go_on(page, "done")
+    before = settled(page)["kept"]
+    # one wrong label too many for the classifier, and too few to void the audit
+    rows = FILE.read_text("utf-8").splitlines()
+    FILE.write_text("\n".join([rows[0], *(row.replace(",a,", ",b,") for row in rows[1:12]), *rows[12:]]))
+    assert figures(page)["kept"] is None
+    assert settled(page) == sg.classify("run", labels=FILE, quiet=True)["this_table"]
+    assert figures(page)["kept"] > before
+
+
+def test_shares_that_count_predictions_wait_for_the_fit_of_these_labels(page):
+    next_round(page)
+    page.post("goal", json={"accuracy": 50})
+    answers = [{"id": f"{i}.png", "label": kind(str(i)), "asked": "chosen"} for i in range(GIVEN, 290)]
+    page.post("labels", json=answers).raise_for_status()
+    assert (figures(page)["stage"], figures(page)["audited"]) == ("done", 0)
+    assert not any(shares_in(page.get("summary").json()).values())
+    settled(page)
+    shares = shares_in(page.get("summary").json())
+    assert all(shares.values())
+    assert shares == shares_in(sg.classify("run", labels=FILE, quiet=True))
+
+
+@pytest.mark.parametrize(
+    "edit",
+    [
+        lambda text: text.replace(",chosen", ",confirmed", 1),
+        lambda text: text.replace("asked", "asked,patient").replace("chosen", "chosen,P1"),
+    ],
+)
+def test_shares_are_not_current_after_an_edit_that_keeps_all_classes(page, edit):
+    for _ in range(3):
+        found = page.post("shares", json={}).json()
+        settled(page)
+    assert found["is_current"]
+    FILE.write_text(edit(FILE.read_text("utf-8")), "utf-8")
+    assert not page.post("shares", json={"by": "all"}).json().get("is_current")
 
 
 def test_drawn_images_stay_the_same_and_get_no_suggestion_anywhere(page):

@@ -144,7 +144,7 @@ class Checking:
         The size of a class in the table is off by no more than the number of errors.
         """
         labels, errors, total = self.labels, self._most_errors, len(self.predicted)
-        if not self._audited and self.stage != DONE:
+        if not self._bounds_shares:
             return classes
         sizes, known = (
             np.bincount(one, minlength=len(classes)) for one in (self.delivered, labels.index[labels.known])
@@ -160,6 +160,18 @@ class Checking:
             else {**one, "share": new}
             for one, new in zip(classes, shares, strict=True)
         ]
+
+    @property
+    def counts_predictions(self) -> bool:
+        """Whether `with_shares` counts any class of the latest fit, and not only labels and fixed classes."""
+        is_free = ~self.labels.known
+        if self.audit is not None and self._audited:
+            is_free &= self.audit.fixed(self.labels, self.predicted) < 0
+        return self._bounds_shares and bool(is_free.any())
+
+    @property
+    def _bounds_shares(self) -> bool:
+        return bool(self._audited) or self.stage == DONE
 
     @property
     def stage(self) -> str:

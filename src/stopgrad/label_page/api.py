@@ -264,7 +264,7 @@ class LabelPage:
         question, ways = _question(work, wanted)
         if (last := work.sampler.estimate(question)) is None:
             return {"ways": ways, "by": question.by}
-        is_current = not last.changes(work.record.read().labels)
+        is_current = not work.sampler.changes(question)
         texts = {
             sample: {name: share_text(**share) for name, share in one["classes"].items()}
             for sample, one in last.samples.items()

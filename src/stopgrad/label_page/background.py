@@ -332,17 +332,14 @@ class Background:
         work, self._task, self._step = self.work, FITTING, None
         if has_enough(work.record.read().labels):
             _ = work.record.audit_files.hashes  # or the request that begins the audit would wait for them
-            work.checker.forecast = self._on_all_images(FITTING, Forecast.of) or work.checker.forecast
+            work.checker.renew(partial(self._on_all_images, FITTING, Forecast.of))
         work.checker.is_due = False
         self._version += 1
 
     def _estimate(self, question: Question) -> None:
         sampler, self._task, self._step = self.work.sampler, ESTIMATING, None
-        sampler.due = None
-        if (estimate := self._on_all_images(ESTIMATING, partial(SharesEstimate.of, question))) is not None:
-            sampler.estimates[question] = estimate
-        if sampler.due == question:  # the page asks again
-            sampler.due = None
+        estimate = partial(SharesEstimate.of, question)
+        sampler.renew(question, partial(self._on_all_images, ESTIMATING, estimate))
         self._version += 1
 
     def _on_all_images(self, title: str, call: Callable[[ImageSource, Record], Result]) -> Result | None:

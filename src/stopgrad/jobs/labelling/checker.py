@@ -1,8 +1,11 @@
 """What the page asks for until its table is accurate enough. Rows are those of the folder.
 
 A request only reads the last `Forecast`, so it never waits for a fit. The next one is made in the background.
+An old fit may steer the work. A figure about the table that depends on the fit waits for that of the present
+labels, since `classify` would give another.
 """
 
+from collections.abc import Callable
 from contextlib import nullcontext
 from threading import RLock
 from typing import Any, NamedTuple
@@ -10,10 +13,11 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from stopgrad.classifiers.audit import Audit
-from stopgrad.classifiers.checking import AUDIT, CHECK, Checking, has_enough
-from stopgrad.classifiers.labels import Ints, Labels
+from stopgrad.classifiers.checking import AUDIT, CHECK, DONE, Checking, has_enough
+from stopgrad.classifiers.labels import Ints
 from stopgrad.classifiers.trust import ClassFigures
 from stopgrad.jobs.labelling.checks import Forecast, save_draws
+from stopgrad.labels.record.known import KnownLabels
 from stopgrad.labels.record.record import Record
 
 GOAL, LABELS, WAITING = "goal", "labels", "waiting"
@@ -32,6 +36,15 @@ class CheckRound(NamedTuple):
     name: str | None = None
 
 
+class _Standing(NamedTuple):
+    """The work by the last fit, the ``figures`` that hold now, and whether any ``waits`` for another fit."""
+
+    checking: Checking | None
+    figures: dict[str, Any]
+    waits: bool = False
+    has_shares: bool = False
+
+
 class Checker:
     """The way to the accuracy that is kept with a ``record``. Any thread may use it.
 
@@ -43,8 +56,18 @@ class Checker:
     def __init__(self, record: Record) -> None:
         self._record, self._lock = record, RLock()
         self.forecast: Forecast | None = None
-        self.is_due = self._is_stale = False
-        self._last: tuple[tuple[object, ...], Checking | None, dict[str, Any]] | None = None
+        self.is_due = False
+        self._fitted_to: KnownLabels | None = None
+        self._last: tuple[tuple[object, ...], _Standing] | None = None
+
+    def renew(self, fit: Callable[[], Forecast | None]) -> None:
+        """Replace the `forecast` by the result of a ``fit``, during which the labels may change."""
+        known = self._record.read()
+        forecast = fit()
+        with self._lock:
+            if forecast is not None:
+                self.forecast, self._fitted_to = forecast, known
+            self.is_due = False
 
     def aim_at(self, accuracy: float) -> None:
         """Name the accuracy, as for an `Audit`. One that is under way goes on."""
@@ -60,19 +83,19 @@ class Checker:
 
     def figures(self) -> dict[str, Any]:
         """Return the ``stage``, and as much of the `TableFigures` as is known."""
-        return self._now()[1]
+        return self._now().figures
 
     def with_shares(self, classes: list[ClassFigures]) -> list[ClassFigures]:
-        """Do `Checking.with_shares`. With an audit, there are no shares until a fit has these classes."""
-        checking = self._now()[0]
-        if checking is not None and checking.labels.classes == tuple(one["name"] for one in classes):
+        """Do `Checking.with_shares`. There are no shares while they wait for a fit."""
+        checking, _, waits, has_shares = self._now()
+        if checking and has_shares and checking.labels.classes == tuple(one["name"] for one in classes):
             return checking.with_shares(classes)
-        return [{**one, "share": None} for one in classes] if len(self.drawn()) else classes
+        return [{**one, "share": None} for one in classes] if waits or len(self.drawn()) else classes
 
     def next_round(self, count: int) -> CheckRound:
         """Return up to ``count`` images to look at. Any draws are saved."""
         with self._lock, self._record.drawing() if self._record.audit() else nullcontext():
-            (checking, figures), forecast = self._now(), self.forecast
+            (checking, figures, *_), forecast = self._now(), self.forecast
             audit, labels, stage = self._record.audit(), self._record.read().labels, figures["stage"]
             if checking is None or forecast is None or audit is None:
                 self.is_due |= stage == WAITING
@@ -98,33 +121,30 @@ class Checker:
             self.is_due |= added is None or added >= max(count, GROWTH * labels.known.sum())
             return CheckRound(stage, tuple(forecast.rows[places].tolist()), name)
 
-    def _now(self) -> tuple[Checking | None, dict[str, Any]]:
+    def _now(self) -> _Standing:
         with self._lock:
-            basis = known, audit, forecast = self._record.read(), self._record.audit(), self.forecast
+            basis = known, audit, _ = self._record.read(), self._record.audit(), self.forecast
             if self._last is None or self._last[0] != basis:
-                checking, figures = None, dict[str, Any](stage=GOAL)
-                self._is_stale = False
-                if audit is not None and not has_enough(known.labels):
-                    figures = {"stage": LABELS, "goal": audit.accuracy}
-                elif audit is not None:
-                    checking = None if forecast is None else forecast.checking(known.labels, audit)
-                    self._is_stale = _needs_fit(known.labels, audit, forecast, checking is not None)
-                    figures = dict(checking.figures()) if checking else _without_fit(self._record, audit)
-                    if self._is_stale and audit.table and audit.table.lacks_a_class(known.labels):
-                        # no statement, since it would not be that of `classify`
-                        figures = {key: figures[key] for key in PLAN} | {"is_pending": True}
-                self._last = basis, checking, figures
-            self.is_due |= self._is_stale
-            return self._last[1:]
+                self._last = basis, self._standing(known, audit)
+            self.is_due |= self._last[1].waits
+            return self._last[1]
 
-
-def _needs_fit(labels: Labels, audit: Audit, forecast: Forecast | None, is_usable: bool) -> bool:
-    """Whether the figures of an audit depend on predictions that the last fit may not have."""
-    if audit.table is None or not len(audit.table.drawn) or (forecast and forecast.labels is labels):
-        return False
-    if forecast is None or not is_usable:
-        return True
-    return audit.table.lacks_a_class(labels) and forecast.added(labels) != 0
+    def _standing(self, known: KnownLabels, audit: Audit | None) -> _Standing:
+        if audit is None:
+            return _Standing(None, {"stage": GOAL})
+        if not has_enough(labels := known.labels):
+            return _Standing(None, {"stage": LABELS, "goal": audit.accuracy})
+        checking = self.forecast and self.forecast.checking(labels, audit)
+        figures = dict(checking.figures()) if checking else _without_fit(self._record, audit)
+        if checking and self._fitted_to and not known.changes_since(self._fitted_to):
+            return _Standing(checking, figures, has_shares=True)
+        figures["kept"], has_draws = None, bool(audit.table and len(audit.table.drawn))
+        if audit.table and has_draws and audit.table.lacks_a_class(labels):
+            return _Standing(checking, {key: figures[key] for key in PLAN} | {"is_pending": True}, waits=True)
+        if checking is None:
+            return _Standing(None, figures, waits=has_draws)
+        has_shares = not checking.counts_predictions
+        return _Standing(checking, figures, figures["stage"] == DONE or not has_shares, has_shares)
 
 
 def _without_fit(record: Record, audit: Audit) -> dict[str, Any]:

@@ -3,15 +3,16 @@
 A request only reads the last `SharesEstimate`. The next one is made in the background.
 """
 
+import math
+from collections.abc import Callable
 from typing import NamedTuple
 
-import numpy as np
-
 from stopgrad.classifiers.choice import ROUND, Offer
-from stopgrad.classifiers.labels import DIRECTED, Labels
+from stopgrad.classifiers.labels import DIRECTED
 from stopgrad.classifiers.sample_shares import SampleFigures
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.labelling.directed import next_directed
+from stopgrad.labels.record.known import KnownLabels
 from stopgrad.labels.record.record import Record
 
 AHEAD, ANSWERS = 200, 24
@@ -26,9 +27,8 @@ class Question(NamedTuple):
 
 
 class SharesEstimate(NamedTuple):
-    """The shares of the ``samples`` with these ``labels``, and the ``rows`` to ask for next."""
+    """The shares of the ``samples``, and the ``rows`` to ask for next."""
 
-    labels: Labels
     by: str
     samples: dict[str, SampleFigures]
     rows: list[int]
@@ -36,41 +36,52 @@ class SharesEstimate(NamedTuple):
     @classmethod
     def of(cls, question: Question, source: ImageSource, record: Record) -> "SharesEstimate":
         """Classify all images."""
-        labels = record.read().labels
         rows, shares = next_directed(source, record, AHEAD, *question)
-        return cls(labels, *shares.popitem(), rows)
-
-    def changes(self, labels: Labels) -> int:
-        """Return how many images have been answered or corrected since; all if a class has come or gone."""
-        if set(labels.classes) != set(self.labels.classes):
-            return len(labels.index) + ANSWERS
-        now = np.array([*map(labels.classes.index, self.labels.classes), -1])[self.labels.index]
-        return int(((now != labels.index) | (labels.open != self.labels.open)).sum())
+        return cls(*shares.popitem(), rows)
 
 
 class Sampler:
-    """Keeps the estimates for a ``record``.
+    """Keeps the last estimate of each question for a ``record``.
 
     Attributes:
         due: the question that should be answered next.
-        estimates: the last one for each question.
     """
 
     def __init__(self, record: Record) -> None:
         self._record = record
         self.due: Question | None = None
-        self.estimates: dict[Question, SharesEstimate] = {}
+        self._last: dict[Question, tuple[SharesEstimate, KnownLabels, object]] = {}
+
+    def renew(self, question: Question, estimate: Callable[[], SharesEstimate | None]) -> None:
+        """Keep the result of an ``estimate``, during which the labels may change."""
+        self.due, basis = None, (self._record.read(), self._audit())
+        if (found := estimate()) is not None:
+            self._last[question] = found, *basis
+        if self.due == question:  # the page asks again
+            self.due = None
+
+    def changes(self, question: Question) -> float:
+        """Return how many answers have come since the last estimate. A change of the audit counts as one."""
+        if question not in self._last:
+            return math.inf
+        (_, then, audit), now = self._last[question], self._record.read()
+        changes = now.changes_since(then)
+        return math.inf if changes == len(now.lots) else changes + (audit != self._audit())
 
     def estimate(self, question: Question, changes: int = 1) -> SharesEstimate | None:
-        """Return the last estimate, if any. After so many ``changes`` of the labels, a new one is `due`."""
-        labels, last = self._record.read().labels, self.estimates.get(question)
-        if len(labels.classes) < 2:
+        """Return the last estimate, if any. After so many `changes`, a new one is `due`."""
+        if len(self._record.read().labels.classes) < 2:
             return None
-        if last is None or last.changes(labels) >= changes:
+        if self.changes(question) >= changes:
             self.due = question
-        return last
+        return self._last[question][0] if question in self._last else None
 
     def offers(self, question: Question) -> list[Offer]:
         """Return a few images of the samples with the widest intervals. They have no suggestion."""
         last, is_open = self.estimate(question, ANSWERS), self._record.read().labels.open
         return [Offer(row, DIRECTED) for row in last.rows if is_open[row]][:ROUND] if last else []
+
+    def _audit(self) -> object:
+        """Return what the shares take from the audit, beside its answers."""
+        audit = self._record.audit()
+        return audit and (audit.accuracy, audit.table and audit.table.number)

@@ -71,6 +71,23 @@ class KnownLabels:
             note += "; the earlier ones name no groups, and are taken to be of others"
         return replace(self, labels=labels, notes=(*self.notes, note))
 
+    def changes_since(self, earlier: "KnownLabels") -> int:
+        """Return how many images have got another label, or got theirs in another way.
+
+        It is all of them if the classes, the groups or the samples have changed. After 0 changes, a fit gives
+        what it gave.
+        """
+        if earlier is self:
+            return 0
+        now, then = self.labels, earlier.labels
+        if set(now.classes) != set(then.classes) or self._samples() != earlier._samples():
+            return len(now.index)
+        index = np.array([*map(now.classes.index, then.classes), -1])[then.index]
+        return int(((index != now.index) | (then.asked != now.asked)).sum())
+
+    def _samples(self) -> tuple[object, ...]:
+        return self.group_names, self.batches, self.levels
+
     def study(self, files: list[str], settings: DataSettings) -> Study:
         """Return where the images, which are of these ``files`` (N,), come from."""
         groups, batches = ([name or "" for name in one or ()] for one in (self.group_names, self.batches))
