@@ -47,7 +47,7 @@ def reported(run, **more):
 def pictures_of(page):
     """Yield the title of the sheet, the heading of the row, the name and the content of each picture."""
     for sheet in page.split('<div class="contact">')[1:]:
-        title = html.unescape(re.match("<h3>(.*?) <small>", sheet)[1])
+        title = html.unescape(re.match("<h3>(?:<i .*?</i>)?(.*?) <small>", sheet)[1])
         for heading, row in re.findall("<span>(.*?)</span>(.*?)</div></div>", sheet):
             for content, name in re.findall('base64,(.*?)" alt="(.*?)"', row):
                 yield title, heading, html.unescape(name), Image.open(io.BytesIO(base64.b64decode(content)))
@@ -172,7 +172,7 @@ def test_a_hundred_classes_in_three_hundred_samples_can_be_mailed(prepared, in_s
 
 def test_a_sample_of_which_nothing_is_left_gets_no_point():
     samples = {"glass": {"classes": {}}, "b": {"classes": {"x": {"share": 0.5, "low": 0.2, "high": 0.6}}}}
-    assert share_panels(samples, ["x"], lambda *_: "").data[0].y == (None, 50)
+    assert share_panels(samples, ["x"], lambda *_: "", {"x": "red"}).data[0].y == (None, 50)
 
 
 def write_run(folder, settings, **summary):

@@ -80,7 +80,7 @@ def test_the_page_renews_its_report_and_its_folders_with_each_table(prepared_run
     background.classify(without=["rare", "renamed since"])
     background._write_classes()
     assert "(without rare)" in Path("classes.html").read_text("utf-8")
-    assert "<h3>rare <small>" in Path("classes.html").read_text("utf-8")
+    assert "</i>rare <small>" in Path("classes.html").read_text("utf-8")
     assert list(Path().glob("classes-sorted*/*/100.png")) == [Path("classes-sorted1/rare/100.png")]
 
 

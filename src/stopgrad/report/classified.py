@@ -49,6 +49,7 @@ class Content(NamedTuple):
     methods: str
     references: Sequence[str]
     bibtex: str
+    colours: Mapping[str, str]
 
 
 def render(content: Content) -> str:
@@ -56,7 +57,7 @@ def render(content: Content) -> str:
     figure = _shares if content.result["classes"] else _values
     samples = {way: figure(content, way) for way in content.samples}
     sections = [
-        *([section("result", "Result", _class_table(content.result))] if content.result["classes"] else []),
+        *([section("result", "Result", _class_table(content))] if content.result["classes"] else []),
         *(
             section(way.replace(" ", "-"), f"Each {noun_of(way)}", drawn)
             for way, drawn in samples.items()
@@ -131,7 +132,7 @@ def _statements(result: JsonObject) -> dict[str, str]:
 
 def _classes(content: Content) -> str:
     sheets = "".join(
-        f'<div class="contact"><h3>{escape(sheet.title)} <small>{escape(sheet.size)}</small></h3>'
+        f'<div class="contact"><h3>{_named(content, sheet.title)} <small>{escape(sheet.size)}</small></h3>'
         + "".join(_row(heading, pictures) for heading, pictures in sheet.rows.items() if pictures)
         + "</div>"
         for sheet in content.sheets
@@ -141,6 +142,12 @@ def _classes(content: Content) -> str:
         says += f" Only the {len(content.sheets):,} largest classes have pictures."
     across = max((len(row) for sheet in content.sheets for row in sheet.rows.values()), default=1)
     return f'{note(says)}<div class="contacts" style="--across:{max(across, 3)}">{sheets}</div>'
+
+
+def _named(content: Content, name: str) -> str:
+    """Return the name of a class after its colour."""
+    colour = content.colours.get(name)
+    return (f'<i class="swatch" style="background:{colour}"></i>' if colour else "") + escape(name)
 
 
 def _row(heading: str, pictures: Sequence[Picture]) -> str:
@@ -166,7 +173,9 @@ def _shares(content: Content, way: str) -> str:
     )
     drawn = classes[: MOST_POINTS // len(content.samples) // len(samples)]
     parts = [drawn[start : start + PANELS] for start in range(0, len(drawn), PANELS)]
-    figures = [panel("", share_panels(samples, part, _share), reading, width=720) for part in parts]
+    figures = [
+        panel("", share_panels(samples, part, _share, content.colours), reading, width=720) for part in parts
+    ]
     page = "".join(figures[:1])
     if figures[1:]:
         page += f"<details><summary>Smaller classes</summary>{''.join(figures[1:])}</details>"
@@ -238,10 +247,11 @@ def _accuracy(content: Content) -> str:
     return page + f"<ul>{''.join(f'<li>{escape(one[0].upper() + one[1:])}.</li>' for one in notes)}</ul>"
 
 
-def _class_table(result: JsonObject) -> str:
+def _class_table(content: Content) -> str:
+    result = content.result
     classes, whole = _by_size(result), result["shares"]["all"][""]
     columns = {
-        "class": [escape(one["name"]) for one in classes],
+        "class": [_named(content, one["name"]) for one in classes],
         "images": [f"{one['images']:,}" for one in classes],
         "labelled": [f"{one['labels']:,}" for one in classes],
     }

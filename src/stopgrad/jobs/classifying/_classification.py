@@ -1,6 +1,7 @@
 """What `classify` has found, as a table and as the entries of its result."""
 
 from collections import Counter
+from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
@@ -12,6 +13,7 @@ from stopgrad.jobs.fitting import DOUBTFUL, FIGURES, UNFAMILIAR, UNREADABLE, UNS
 from stopgrad.jobs.images import EmbeddedImages
 from stopgrad.jobs.model_metadata import ModelMetadata
 from stopgrad.labels.record.known import KnownLabels
+from stopgrad.report.colours import colours_of
 from stopgrad.stored.run import Run
 
 
@@ -29,6 +31,13 @@ class Classification:
     replaced: Path | None = None
     is_lowered: bool = False
     """Whether a shift has cost the table confidence, or its intervals."""
+    order: Sequence[str] = ()
+    """The classes in the order of the page's keys, as far as it has given them any."""
+
+    @cached_property
+    def colours(self) -> dict[str, str]:
+        """The colour of each class, sorted by name."""
+        return colours_of(self.predictions.model.classes, self.order)
 
     @cached_property
     def samples(self) -> dict[str, list[str]]:

@@ -104,8 +104,10 @@ def _from_record(
             f"this folder has its own labels; to apply the run's, add --classifier {quote(str(run))}"
         )
         file = file.with_stem(file.stem + source.suffix)
+    order = record.top.read().history.ordered(known.labels.classes) if record.top else ()
+    known = known.take(embedded.rows)
     return Classification(
-        embedded, predictions, metadata, file, notes, known.take(embedded.rows), labels_name(record)
+        embedded, predictions, metadata, file, notes, known, labels_name(record), order=order
     )
 
 

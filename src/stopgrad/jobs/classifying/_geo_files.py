@@ -21,11 +21,11 @@ from stopgrad.data.tiles.scan import paths_of
 from stopgrad.data.tiles.store import Tiles
 from stopgrad.data.usual_names import some
 from stopgrad.errors import UsageError
-from stopgrad.jobs.classifying.class_maps import colours_of
 from stopgrad.jobs.classifying.map_folder import MapFolder
 from stopgrad.jobs.tables import remove_result, replace_result
 from stopgrad.labels.shapes.class_rasters import CLASS_TAG
 from stopgrad.labels.shapes.vector_files import AS_WRITTEN, PREDICTED
+from stopgrad.report.colours import colours_of
 
 GEOJSON = ".geojson"
 _BLOCK = 512
@@ -62,14 +62,19 @@ def check_layers(out: Place, part: Part) -> None:
 
 
 def write_layers(
-    out: Place, part: Part, columns: Mapping[str, Sequence[Any]], classes: Sequence[str]
+    out: Place,
+    part: Part,
+    columns: Mapping[str, Sequence[Any]],
+    classes: Sequence[str],
+    order: Sequence[str] = (),
 ) -> tuple[Place, list[str]]:
     """Write a table with a row for each tile as a map. Return where it is, and notes.
 
     Only GeoJSON in map coordinates holds several scenes. Otherwise each gets a file in the `MapFolder`.
+    The ``order`` is that of `colours_of`.
     """
     scenes, folder, notes = list(_scenes(part, columns)), MapFolder(out).place, []
-    colours = {name: tuple(bytes.fromhex(colour[1:])) for name, colour in colours_of(classes).items()}
+    colours = {name: tuple(bytes.fromhex(colour[1:])) for name, colour in colours_of(classes, order).items()}
     is_geojson = out.suffix.lower() == GEOJSON
     files = [(folder / f"{scene.name}{out.suffix}", [scene]) for scene in scenes]
     if in_one_file := len(scenes) == 1 or (is_geojson and all(scene.ground.crs for scene in scenes)):

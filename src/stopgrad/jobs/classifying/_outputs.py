@@ -164,7 +164,7 @@ def _write_table(result: Classification, out: Place) -> Place:
     if out.suffix.lower() in LAYERS:
         with phase("Writing the map", kept=False):
             out, notes = write_layers(
-                out, result.embedded.part, result.table, result.predictions.model.classes
+                out, result.embedded.part, result.table, result.predictions.model.classes, result.order
             )
     else:
         if notes := write_result(out, result.whole_table):
@@ -177,9 +177,8 @@ def _write_table(result: Classification, out: Place) -> Place:
 
 def _draw_maps(result: Classification, map_folder: MapFolder) -> str | None:
     """Draw the classes of each scene, and return the folder of these pictures."""
-    predictions = result.predictions
-    classes = predictions.model.classes
-    pictures = draw_scenes(result.embedded, predictions.columns["class" if classes else "value"], classes)
+    column = result.predictions.columns["class" if result.colours else "value"]
+    pictures = draw_scenes(result.embedded, column, result.colours)
     maps = map_folder.replace(pictures)
     result.notes += map_folder.notes
     return maps

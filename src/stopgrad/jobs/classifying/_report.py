@@ -51,7 +51,9 @@ def report_of(result: Classification) -> str:
         name = "Images from Python"
     sheets = sorted(_sheets(result), key=lambda sheet: sheet.title in entries["without"])
     references = sorted(map(reference, cited))
-    return render(Content(name, entries, sheets, samples, caveats, methods, references, cited.bibtex))
+    return render(
+        Content(name, entries, sheets, samples, caveats, methods, references, cited.bibtex, result.colours)
+    )
 
 
 def _samples(result: Classification) -> dict[str, dict[str, list[float]]]:

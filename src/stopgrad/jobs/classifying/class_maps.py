@@ -4,12 +4,11 @@ The pictures are SVG. So names in any script stay text, and no later command tak
 """
 
 import base64
-import colorsys
 import hashlib
 import io
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from html import escape
 from pathlib import Path
 from typing import Any
@@ -31,10 +30,6 @@ SIDE = 640
 """The longer side of a scene in the picture."""
 _GAP, _LINE, _LETTER = 16, 22, 9
 _EMPTY = "#eef0f2"
-_OF_CLASSES = (
-    "#1f77b4", "#ff7f0e", "#2ca02c", "#d62728", "#9467bd", "#8c564b", "#e377c2", "#444444", "#e6d530",
-    "#17becf", "#aec7e8", "#ffbb78", "#98df8a", "#ff9896", "#1b2a6b", "#7a7a10",
-)  # fmt: skip
 _OF_VALUES = ("#440154", "#46327e", "#365c8d", "#277f8e", "#1fa187", "#4ac16d", "#a0da39", "#fde725")
 """Eight steps of viridis."""
 
@@ -45,18 +40,16 @@ Legend = list[tuple[str, str]]
 
 
 def draw_scenes(
-    embedded: EmbeddedImages, predictions: Sequence[Any], classes: Sequence[str]
+    embedded: EmbeddedImages, predictions: Sequence[Any], colours: Mapping[str, str]
 ) -> Iterator[tuple[str, str]]:
     """Yield the path of each scene, if there are any, with its picture.
 
-    ``predictions`` has each tile's class, or its value if there are no ``classes``.
+    ``predictions`` has each tile's class, or its value if there are no classes with ``colours``.
     """
     part = embedded.part
     if not isinstance(tiles := part.store, Tiles):
         return
-    legend, kinds = (
-        _by_class(predictions, sorted(classes)) if classes else _by_value(np.array(predictions, float))
-    )
+    legend, kinds = _by_class(predictions, colours) if colours else _by_value(np.array(predictions, float))
     rows = np.fromiter(map(part.row, range(len(part))), np.int64)
     overviews = embedded.source.loaded.folder.vectors / "scenes"
     for own in np.split(np.arange(len(rows)), np.flatnonzero(np.diff(tiles.scene[rows])) + 1):
@@ -68,19 +61,10 @@ def draw_scenes(
         yield tiles.files.paths[scene], picture
 
 
-def colours_of(classes: Sequence[str]) -> dict[str, str]:
-    """Return the colour of each class, sorted by name. It is the same in all scenes and formats."""
-    colours = list(_OF_CLASSES)
-    for number in range(len(colours), len(classes)):  # steps of the golden angle keep hues apart
-        shares = colorsys.hsv_to_rgb(number * 0.381966 % 1, 0.65, 0.9 - 0.2 * (number % 3))
-        colours.append("#" + bytes(round(255 * share) for share in shares).hex())
-    return dict(zip(sorted(classes), colours, strict=False))
-
-
-def _by_class(predictions: Sequence[str], classes: Sequence[str]) -> tuple[Legend, Ints]:
-    """Return the legend of sorted classes, and each tile's place in it."""
-    place = {name: number for number, name in enumerate(classes)}
-    return list(colours_of(classes).items()), np.array([place[name] for name in predictions])
+def _by_class(predictions: Sequence[str], colours: Mapping[str, str]) -> tuple[Legend, Ints]:
+    """Return the legend, and each tile's place in it."""
+    place = {name: number for number, name in enumerate(colours)}
+    return list(colours.items()), np.array([place[name] for name in predictions])
 
 
 def _by_value(values: np.ndarray) -> tuple[Legend, Ints]:

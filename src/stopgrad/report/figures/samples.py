@@ -13,7 +13,10 @@ NAMED, LETTERS = 60, 24
 
 
 def share_panels(
-    samples: Mapping[str, Any], classes: Sequence[str], shown: Callable[[Any, str], str]
+    samples: Mapping[str, Any],
+    classes: Sequence[str],
+    shown: Callable[[Any, str], str],
+    colours: Mapping[str, str],
 ) -> Figure:
     """Draw a panel for each class, with a point and an interval for each sample.
 
@@ -36,11 +39,13 @@ def share_panels(
             )
             for key in ("share", "low", "high")
         )
-        bars = {"array": _listed(high - share), "arrayminus": _listed(share - low), "width": 0, "color": Z}
+        bars = {"array": _listed(high - share), "arrayminus": _listed(share - low), "width": 0}
         traces.append({
             "type": "scatter", "mode": "markers", "y": _listed(share), "xaxis": f"x{number}",
-            "yaxis": f"y{number}", "marker": {"color": Z, "size": 7 if len(samples) <= NAMED else 4},
-            "error_y": bars | {"thickness": 2 if len(samples) <= NAMED else 1}, "cliponaxis": False,
+            "yaxis": f"y{number}",
+            "marker": {"color": colours[name], "size": 7 if len(samples) <= NAMED else 4},
+            "error_y": bars | {"color": colours[name], "thickness": 2 if len(samples) <= NAMED else 1},
+            "cliponaxis": False,
             "text": list(map(escaped, samples)), "hovertemplate": "%{text}: %{customdata}<extra></extra>",
             "customdata": [shown(one, name) for one in samples.values()],
         })  # fmt: skip
