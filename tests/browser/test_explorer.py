@@ -234,6 +234,57 @@ def test_lines_that_moved_are_where_a_new_page_draws_them(query, open_page):
     assert len(drawn_paths(page)) > 5
 
 
+@pytest.mark.parametrize(("view", "name", "value"), [
+    ("matrices", "alpha_p", 0.1), ("matrices", "sigma2", 0), ("matrices", "t_end", 1000),
+    ("eigenvalues", "t_end", 200), ("triplet", "alpha_p", 3), ("continuing", "eta", 0.1),
+])  # fmt: skip
+def test_a_slider_draws_what_a_reload_draws(view, name, value, open_page):
+    page = open_page(f"/dynamics/{view}")
+    page.wait_for_selector(PLOT)
+    before = drawn_paths(page)
+    number = page.locator(f".slider:has(#control-{name}) input[type=number]")
+    number.fill(str(value))
+    number.press("Enter")
+    again = open_page(f"/dynamics/{view}?{name}={value}")
+    again.wait_for_selector(PLOT)
+    assert drawn_paths(again) != before
+    wait_for_paths(page, drawn_paths(again))
+
+
+def wait_for_paths(page, paths):
+    page.wait_for_function(
+        "(paths) => String([...document.querySelectorAll('.plot .js-line')].map((e) => e.getAttribute('d')))"
+        " === String(paths)",
+        arg=paths,
+        timeout=20_000,
+    )
+
+
+def test_a_comparison_follows_new_epochs_as_a_reload_draws_them(open_page, runs):
+    path = "/runs?run=no-predictor&measure=knn"
+    page = open_page(path)
+    page.wait_for_selector(PLOT)
+    metrics = runs / "no-predictor" / "metrics.jsonl"
+    last = [row for row in map(json.loads, metrics.read_text().splitlines()) if row["kind"] == "epoch"][-1]
+    with metrics.open("a") as file:
+        file.write(
+            json.dumps(last | {"step": last["step"] + 20, "epoch": last["epoch"] + 9, "knn": 0.9}) + "\n"
+        )
+    again = open_page(path)
+    again.wait_for_selector(PLOT)
+    wait_for_paths(page, drawn_paths(again))
+
+
+def test_the_list_of_runs_keeps_its_ticks_and_its_axis(open_page):
+    page = open_page("/runs")
+    page.get_by_label("compare no-predictor").uncheck()
+    page.get_by_label("logarithmic axis").check()
+    page.get_by_role("link", name="byol", exact=True).click()
+    page.get_by_role("link", name="All runs").click()
+    page.wait_for_function("() => document.querySelector('.plot')?.layout?.yaxis.type === 'log'")
+    assert not page.get_by_label("compare no-predictor").is_checked()
+
+
 def test_a_move_does_not_wait_for_the_basin_of_the_one_before(open_page):
     """The basin of a small decay takes seconds; it is dropped by the page, and given up by the server."""
     page = open_page("/dynamics/mode?fixed_tau=off&eta=0.001")

@@ -129,6 +129,16 @@ def test_of_a_linear_network_they_are_the_theorys():
     assert found["alignment"] == pytest.approx(1)
 
 
+def test_collapsed_modes_do_not_lower_the_alignment():
+    """The predictor mixes two modes that have collapsed."""
+    shared, noise = np.eye(3), 0.5 * np.eye(3)
+    W_p = np.array([[0.6, 0, 0], [0, 0.1, 0.2], [0, 0.2, 0.1]])
+    learner = learner_of(Flow(shared, noise, W=np.diag([0.9, 1e-5, 1e-8]), W_p=W_p), lr=1e-3)
+    x = exact_views(shared, noise, 400)
+    views = [learner.embed(one)[1:] for one in x]
+    assert measure_modes(learner, *zip(*views, strict=True), x)["alignment"] == pytest.approx(1)
+
+
 def exact_views(X, X_prime, count):
     """Views whose moments are X and X' to rounding."""
     first, second = gaussian_views(X, X_prime, count, seed=0)

@@ -89,18 +89,45 @@ def test_three_weights(l_d, l_s):
         assert ("all starts collapse" in said) == (abs(w) < 1e-6) == bool(right.points)
 
 
+@pytest.mark.parametrize("eta", [0.1, 0.12, 0.14])
+def test_collapsed_modes_do_not_lower_the_alignment(eta):
+    sketch = make_sketch("matrix-flow", eta=eta)
+    assert numbers(sketch, "# of 6 modes have collapsed")[0] in (2, 3)
+    assert numbers(sketch, "alignment goes from # to #")[1] == 1
+    assert np.diff(lines(sketch, "alignment")[0]).min() > -1e-3
+
+
+def test_a_target_of_zero_collapses_every_mode():
+    assert caption(make_sketch("matrix-flow", tau=0)).startswith("Every mode collapses")
+    assert "no mode has collapsed" in caption(make_sketch("matrix-flow"))
+
+
 @ci
 def test_matrices():
-    for eta, tau, sigma2, angle in product((0, 0.04, 0.3, 2), (0, 1.5), (0, 10), (0.01, 2)):
-        values = {"eta": eta, "tau": tau, "sigma2": sigma2, "angle": angle, "n": 3, "t_end": 200}
+    """The picture obeys Theorem 3, and the threshold of the weight decay."""
+    aligned = 0
+    grid = product((0, 0.04, 0.14, 0.3, 2), (0, 1, 1.5), (0, 10), (0.01, 2), ends("matrices", "alpha_p"))
+    for eta, tau, sigma2, angle, alpha_p in grid:
+        values = {"eta": eta, "tau": tau, "sigma2": sigma2, "angle": angle, "alpha_p": alpha_p, "n": 3}
         sketch = make_sketch("matrix-flow", **values)
         (alignment,), (norm,) = lines(sketch, "alignment"), lines(sketch, "commutator")
-        assert numbers(sketch, "goes from # to #") == pytest.approx(alignment[[0, -1]], abs=0.05), values
-        assert numbers(sketch, " to #, and") == pytest.approx([alignment[-1]], abs=0.001)
         assert not (norm > 1.01 * lines(sketch, "Theorem 3's bound")[0]).any(), values
-        left = sum(line[-1] >= 1e-12 for line in lines(sketch, "of F"))
-        assert (f"{left} of 3 eigenvalues" if left else "F has collapsed") in caption(sketch)
-        assert eta < 2 or not left
+        assert ("Every mode collapses" in caption(sketch)) == (4 * eta * (1 + sigma2) > tau**2), values
+        if "alignment goes" in caption(sketch):
+            assert numbers(sketch, "goes from # to #")[1] == pytest.approx(alignment[-1], abs=0.001), values
+            if 9 * eta * (1 + sigma2) > tau**2 > 0:  # the window in which K is positive
+                aligned += 1
+                assert alignment[-1] > 0.999, values
+        elif "have collapsed" in caption(sketch):
+            assert np.isnan(alignment[-1]), values
+    assert aligned >= 4
+
+
+def test_an_axis_of_the_target_lets_it_follow():
+    values = {"x": "eta=0:0.4:3", "y": "beta=0.01:3:3:log", "t_end": 5}
+    held, free = (make_sketch("phase-diagram", **values, fixed_tau=tau).content() for tau in (1.0, None))
+    assert held == free
+    assert "fixed_tau" in VIEWS["phase"].idle(values | {"fixed_tau": 1.0})
 
 
 @pytest.mark.parametrize("tau", [-1, 0, 1.5, pytest.param(None, marks=ci)])

@@ -91,7 +91,9 @@ class View:
     def idle(self, values: Mapping[str, Any]) -> list[str]:
         """Return the controls that have no effect with these values."""
         idle = {str(values[name]).partition("=")[0] for name in self.apart or ()}  # the axes
-        if values.get("fixed_tau", OFF) != OFF:
+        if idle & {"beta", "tau0"}:
+            idle.add("fixed_tau")
+        elif values.get("fixed_tau", OFF) != OFF:
             idle |= {"beta", "tau0"}
         if values.get("variant") == "no-predictor":
             idle |= {"exponent", "eps"}

@@ -45,13 +45,13 @@ def regime(mode: Modes) -> tuple[Name, str]:
     if eta > low:
         return "window", (
             f"Alignment window: τ² / (9 (1 + σ²)) = {low:.4g} < η = {eta:.4g} ≤ τ² / (4 (1 + σ²)) = "
-            f"{most:.4g}; on the parabola k > 0 at every p."
+            f"{most:.4g}. A feature can be kept, and everywhere on the parabola the eigenvectors align."
         )
     root = (tau**2 - 9 * eta * kappa) ** 0.5
     from_, to = sorted((tau + sign * root) / (3 * kappa) for sign in (-1, 1))
     return "turning-away", (
-        f"A feature can be kept, but η = {eta:.4g} ≤ τ² / (9 (1 + σ²)) = {low:.4g}: on the parabola k ≤ 0 "
-        f"for p from {from_:.3g} to {to:.3g}."
+        f"A feature can be kept, but η = {eta:.4g} ≤ τ² / (9 (1 + σ²)) = {low:.4g}: on the parabola the "
+        f"eigenvectors can turn away from each other for p from {from_:.3g} to {to:.3g}."
     )
 
 

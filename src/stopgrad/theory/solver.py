@@ -429,7 +429,7 @@ def integrate(rates: Callable[[Blocks], Blocks], start: Blocks, t: np.ndarray, r
         largest = np.array([np.abs(y[place]).max() for place in places])
         # a matrix of zeros, such as the start of a target, has no scale yet
         largest[largest == 0] = 1e-8 * largest.max() + 1e-300
-        return rtol * np.repeat(largest, sizes)
+        return rtol * np.repeat(largest.clip(min=1e-140), sizes)  # the solver squares error / bound
 
     y0 = np.concatenate([block.reshape(-1) for block in start])
     out = np.tile(y0, (len(t), 1))

@@ -311,7 +311,7 @@ def test_diagnostics_are_what_they_say():
         np.testing.assert_allclose(getattr(path, f"norm_{name}"), norms(getattr(path, name)))
     cosines = [abs(u @ W_p @ u) / np.linalg.norm(W_p @ u) for u in np.linalg.eigh(F)[1].T]
     np.testing.assert_allclose(path.alignments[1], cosines)
-    assert path.alignment[1] == pytest.approx(np.mean(cosines))
+    assert path.alignment[1] == pytest.approx(np.average(cosines, weights=np.linalg.eigvalsh(F)))
     overlap = (W * path.W_a[1]).sum() / np.sqrt((W**2).sum() * (path.W_a[1] ** 2).sum())
     assert path.target_cosine[1] == pytest.approx(overlap)
 

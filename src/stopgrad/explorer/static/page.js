@@ -91,7 +91,9 @@ export class Picture {
     const data = recoloured(sent).map((trace) => ({ ...trace, x: numbers(trace.x), y: numbers(trace.y) }));
     const layout = themed(recoloured(plain));
     const frame = JSON.stringify([layout, data.map((trace) => ({ ...trace, x: null, y: null }))]);
-    const moved = frame === this.frame && data.every((trace) => trace.type === "scatter");
+    // moving points leaves the axes as they are, so each must have a range of its own
+    const fixed = Object.entries(layout).every(([key, axis]) => !/^[xy]axis\d*$/.test(key) || axis.range);
+    const moved = fixed && frame === this.frame && data.every((trace) => trace.type === "scatter");
     this.frame = frame;
     if (moved) {
       const points = data.map(({ x, y }) => ({ x, y }));

@@ -8,6 +8,8 @@ const TICKED = 6; // runs that are compared at first
 const wait = (ms) => new Promise((resolve) => { setTimeout(resolve, ms); });
 
 export class Runs {
+  static chosen = ""; // the query of the list that was shown last
+
   constructor(root) {
     this.root = root;
   }
@@ -29,13 +31,16 @@ export class Runs {
     const usual = runs.some((run) => run.knn != null) || !runs.length ? "knn" : "effective_rank";
     this.measure.value = query.get("measure") in measures ? query.get("measure") : usual;
     this.measure.addEventListener("change", () => this.choose());
+    this.log = make("input", { type: "checkbox", checked: query.has("log"), onchange: () => this.choose() });
+    Runs.chosen = location.search;
     this.listed = make("div");
     this.picture = new Picture();
     this.undrawn = make("p", { className: "note", role: "status" });
     this.root.replaceChildren(
       make("section", {}, make("h1", { textContent: "Runs" }), this.listed),
       make("section", {}, make("h2", { textContent: "Compared" }),
-        make("label", { className: "choice narrow" }, "measure", this.measure), this.picture.element, this.undrawn));
+        make("label", { className: "choice narrow" }, "measure", this.measure),
+        make("label", {}, this.log, " logarithmic axis"), this.picture.element, this.undrawn));
     await this.list(runs);
     this.watch();
   }
@@ -89,7 +94,8 @@ export class Runs {
 
   choose() {
     this.ticked = new Set(this.chosen);
-    history.replaceState(null, "", `${ROOT}runs?${this.query}`);
+    Runs.chosen = `?${this.query}${this.log.checked ? "&log" : ""}`;
+    history.replaceState(null, "", `${ROOT}runs${Runs.chosen}`);
     this.compare();
   }
 
@@ -106,6 +112,7 @@ export class Runs {
     }
     if (this.left || query !== String(this.query)) return; // a later choice is under way
     if (content) {
+      if (this.log.checked) content.layout.yaxis = { ...content.layout.yaxis, type: "log", range: undefined };
       const drawn = new Set(content.data.map((trace) => trace.meta));
       const without = chosen.filter((name) => !drawn.has(name));
       words = without.length ? `This measure has no curve for: ${without.join(", ")}.` : "";
@@ -120,7 +127,7 @@ export class Runs {
     const header = make("div");
     const body = make("div", { className: "markup" });
     const live = make("p", { className: "note", role: "status" });
-    this.root.replaceChildren(make("p", {}, make("a", { href: `${ROOT}runs`, textContent: "All runs" })),
+    this.root.replaceChildren(make("p", {}, make("a", { href: `${ROOT}runs${Runs.chosen}`, textContent: "All runs" })),
       make("section", { className: "markup" }, header), live, body);
     const address = `${ROOT}api/runs/${encodeURIComponent(name)}`;
     const late = {}; // part -> its HTML, which stays until there is a newer one

@@ -12,6 +12,7 @@ from stopgrad.theory.modes import Modes
 from stopgrad.theory.sweep import DEFAULTS, axis
 
 COLOURS = ("s", "min_k", "collapsed")
+OF_TARGET = {"beta", "tau0"}  # they have an effect only if tau is not held
 
 
 def phase_diagram(
@@ -34,12 +35,15 @@ def phase_diagram(
         x, y: the axes, in the format of :func:`stopgrad.theory.sweep.axis`: NAME=FROM:TO:COUNT. Add ``:log``
             for logarithmic spacing.
         colour: the quantity shown: "s" at t_end, "min_k" (the smallest k over [0, t_end]), or "collapsed".
+        fixed_tau: the value at which tau is held. If an axis is beta or tau0, the target follows instead.
     """
     if colour not in COLOURS:
         raise unknown("colour", colour, list(COLOURS))
     (x_name, x_values), (y_name, y_values) = axis(x), axis(y)
     if x_name == y_name:
         raise UsageError(f"y: {y_name} is the x axis already")
+    if {x_name, y_name} & OF_TARGET:
+        fixed_tau = None
     fixed = {
         "alpha_p": alpha_p, "beta": beta, "eta": eta, "sigma2": sigma2, "p0": p0, "s0": s0, "tau0": tau0,
         "t_end": t_end, **({} if fixed_tau is None else {"fixed_tau": fixed_tau}),
@@ -135,6 +139,6 @@ def _phase_texts(colour: str, fixed: Mapping[str, float]) -> tuple[str, str]:
         "collapsed": ("What collapses", "Red settings end at s = 0."),
     }
     title, reading = readings[colour]
-    unused = ("beta", "tau0") if "fixed_tau" in fixed else ()
+    unused = OF_TARGET if "fixed_tau" in fixed else ()
     names = [f"{_symbol(name)} = {value:g}" for name, value in fixed.items() if name not in unused]
     return title, f"{reading}<br>{', '.join(names)}."

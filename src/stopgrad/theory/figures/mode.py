@@ -53,7 +53,7 @@ def mode_plane(
     mode = course.modes
     plane = Plane(alpha_p, eta, sigma2, 1.0 if fixed_tau is None else fixed_tau, p_range, s_max)
     end = fate(mode) if mode.held or basin else "The end of this start is not computed yet."
-    figure = style.sketch("The plane of a mode", f"{regime(mode)[1]}<br>{end}", height=440)
+    figure = style.sketch("The plane of a mode", f"{end}<br>{regime(mode)[1]}", height=440)
     if mode.held:
         draw_basin(figure, plane, POINTS)
         grid = plane.start(*plane.mesh(ARROWS))
@@ -93,7 +93,8 @@ def mode_course(
     course = _course(t_end, p0, s0, tau0, alpha_p, beta, eta, sigma2, fixed_tau)
     figure = style.sketch(
         "The mode over time",
-        "While k is above 0, the eigenspaces of predictor and data align.",
+        "k is the rate at which the eigenvectors of predictor and data turn towards each other. Below 0, "
+        "they can turn away.",
         panels=("predictor", "data", "the target's share", "alignment"),
         rows=2,
         height=246,

@@ -264,8 +264,14 @@ class Spectra:
 
     @property
     def alignment(self) -> np.ndarray:
-        """The mean of :attr:`alignments` over the eigenvectors, in [0, 1]. (N,)"""
-        return self.alignments.mean(axis=1)
+        """The mean of :attr:`alignments`, weighted by the eigenvalues of F; in [0, 1], and 1 if F = 0. (N,)
+
+        So collapsed modes do not count. Their eigenvectors are rounding noise.
+        """
+        weights = self.eigenvalues_F.clip(min=0)
+        total = weights.sum(axis=1)
+        weighted = (weights * self.alignments).sum(axis=1)
+        return np.divide(weighted, total, out=np.ones_like(total), where=total > 0)
 
 
 @dataclass(frozen=True, eq=False)
