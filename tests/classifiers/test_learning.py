@@ -203,3 +203,38 @@ def test_groups_that_are_all_right_count_once_each():
     fit = fit_classes(Space(vectors), labels := labelled(truth, range(120)), groups=torch.arange(120) // 10)
     told = trust.assess(labels, fit.left_out, np.ones(120, bool), fit.by_groups)["cross_validated"]
     assert (told["value"], told["low"]) == pytest.approx((1, binomtest(12, 12).proportion_ci().low))
+
+
+@pytest.mark.parametrize("kept", [0, 1000])
+def test_labels_beyond_the_support_are_left_out_exactly(monkeypatch, kept):
+    monkeypatch.setattr(ridge, "SUPPORT", 40)
+    monkeypatch.setattr(ridge, "KEPT", kept)
+    random = torch.Generator().manual_seed(0)
+    vectors, targets = torch.randn(600, 8, generator=random), torch.randn(600, 2, generator=random)
+    space, rows = Space(torch.cat([vectors[:20], vectors[:580]])), torch.arange(600)  # with copies
+    solution = ridge.solve(space, rows, targets, 0.2)
+    torch.testing.assert_close(
+        solution.scores(space, rows),
+        space.kernel(rows, solution.support) @ solution.weights,
+        atol=1e-4,
+        rtol=0,
+    )
+    for row in (40, 300, 599):
+        without = ridge.solve(space, rows[rows != row], targets[rows != row], 0.2)
+        torch.testing.assert_close(
+            solution.left_out[row], without.scores(space, rows[[row]])[0], atol=1e-4, rtol=0
+        )
+
+
+def test_suggestions_are_fitted_again_unless_few_labels_add_to_many():
+    index = np.r_[np.arange(3000) % 2, [2] * 5, [-1] * 1000]
+
+    def with_labels(rows, number):
+        changed = index.copy()
+        changed[rows] = number
+        return Labels(("a", "b", "rare"), changed, np.full(len(index), ""))
+
+    before = with_labels([], 0)
+    assert choice._teach_alike(before, with_labels(slice(-24, None), 0))
+    for rows, number in ((slice(-100, None), 0), (-1, 2), (0, 1), (0, -1)):
+        assert not choice._teach_alike(before, with_labels(rows, number))

@@ -7,7 +7,8 @@ The first are therefore the most typical. Later, images count more the less cert
 accuracy on them would be too high.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from functools import partial
 from typing import NamedTuple
 from weakref import WeakKeyDictionary
 
@@ -20,7 +21,7 @@ from stopgrad.classifiers.earlier import prior_of
 from stopgrad.classifiers.held_out import solve_classes, with_best_locality
 from stopgrad.classifiers.labels import CHOSEN, GIVEN, RANDOM, RESERVED, SKIPPED, Ints, Labels
 from stopgrad.classifiers.model import lead
-from stopgrad.classifiers.ridge import in_turns
+from stopgrad.classifiers.ridge import Solution, in_turns
 from stopgrad.classifiers.sample import undrawn
 from stopgrad.classifiers.space import ANCHORS, Space
 from stopgrad.classifiers.trust import FEWEST
@@ -37,7 +38,10 @@ TEACHERS = 1000
 """Most labels that suggestions are computed from."""
 PREPARED = 5000
 """Number of images that `prepare` expects as candidates: enough beside reserved and labelled ones."""
+GROWTH = 0.02
+"""Share by which many more labels than `TEACHERS` grow before the suggestions are fitted again."""
 _prepared = WeakKeyDictionary[Space, Tensor]()
+_taught = WeakKeyDictionary[Space, tuple[Labels, Space, Solution]]()
 
 
 class Offer(NamedTuple):
@@ -101,9 +105,13 @@ def of_class(
     free = labels.open & (lots >= RESERVED)
     free[list(refused)] = False
     rows = _first(space, free, 3 * ANCHORS)
-    if name not in labels.classes or not len(rows) or (scores := _scores(space, labels, rows, 2)) is None:
+    if name not in labels.classes or not len(rows) or (score := _scorer(space, labels, 2)) is None:
         return []
-    own = (scores.argmax(1) == labels.classes.index(name)).nonzero()[:count, 0]
+    scores = torch.empty(0, len(labels.classes))
+    for some in rows.split(TEACHERS):
+        scores = torch.cat([scores, score(some)])
+        if len(own := (scores.argmax(1) == labels.classes.index(name)).nonzero()[:count, 0]) == count:
+            break
     return rows[own[lead(scores[own]).argsort(descending=True)]].tolist()
 
 
@@ -118,17 +126,38 @@ def _teachers(labels: Labels) -> Tensor:
 
 def _scores(space: Space, labels: Labels, rows: Tensor, fewest: int) -> Tensor | None:
     """Return the scores of all classes for ``rows``; None with one class, or below ``fewest`` labels."""
+    return None if (score := _scorer(space, labels, fewest)) is None else score(rows)
+
+
+def _scorer(space: Space, labels: Labels, fewest: int) -> Callable[[Tensor], Tensor] | None:
+    """Return the function from rows to their `_scores`."""
     teachers = _teachers(labels)
     if labels.earlier is not None and len(teachers):
-        return solve_classes(space, labels, teachers).scores(space, rows)
+        return partial(solve_classes(space, labels, teachers).scores, space)
     if (prior := prior_of(space, labels)) is not None:
-        return prior.scores(space.vectors[rows])
+        return lambda rows: prior.scores(space.vectors[rows])
     if len(teachers) < fewest or len(set(labels.index[teachers.numpy()])) < 2:
         return None
-    space = with_best_locality(space, labels, teachers)
-    scores = solve_classes(space, labels, teachers).scores(space, rows)
-    taught = np.isin(np.arange(len(labels.classes)), labels.index[teachers.numpy()])
-    return scores.where(torch.from_numpy(taught), -torch.inf)
+    last = _taught.get(space)
+    if last is None or not _teach_alike(last[0], labels):
+        local = with_best_locality(space, labels, teachers)
+        last = _taught[space] = labels, local, solve_classes(local, labels, teachers)
+    _, local, solution = last
+    taught = torch.from_numpy(np.isin(np.arange(len(labels.classes)), labels.index[solution.support.numpy()]))
+    return lambda rows: solution.scores(local, rows).where(taught, -torch.inf)
+
+
+def _teach_alike(earlier: Labels, labels: Labels) -> bool:
+    """Whether a few labels were added to so many that they would hardly be among the teachers.
+
+    The classes take turns, so a label of a small class always would.
+    """
+    added = labels.index != earlier.index
+    if labels.classes != earlier.classes or earlier.known[added].any():
+        return False
+    sizes = np.bincount(earlier.index[earlier.known], minlength=len(labels.classes))
+    are_many = sizes.sum() > 2 * TEACHERS and (sizes[labels.index[added]] > 2 * TEACHERS / len(sizes)).all()
+    return bool(are_many and added.sum() <= GROWTH * sizes.sum())
 
 
 def _alike(space: Space, rows: Tensor) -> Tensor:

@@ -109,21 +109,27 @@ def fit_from(labels: Labels, held: HeldOut) -> Fit:
     doubt, against = _doubts(labels, witnesses, of_witnesses)
     testable = _testable(torch.from_numpy(labels.index)[tested.rows], fair)
     are_learned = held.unstretched is not None or 2 * int(held.fair.sum()) < len(rows)
+    left_out, by_groups = held_out_classes(labels, held)
     return Fit(
         model=Model.of(
             held.space, held.solution, labels.classes, curve.tolist(), int(testable.sum()), are_learned
         ),
-        left_out=_of_all(labels, rows, held.scores.argmax(1), -1),
+        left_out=left_out,
         doubt=_of_all(labels, rows, doubt, 0.0),
         against=_of_all(labels, rows, against, 0.0),
         instead=_of_all(labels, rows, witnesses.scores.argmax(1), -1),
-        by_groups=_by_groups(labels, held),
+        by_groups=by_groups,
         curve_within=within,
         is_calibrated=_can_calibrate(fair),
         held_out_confidence=chance_of(lead(held.scores), within, len(labels.classes)),
         held=held,
         groups=held.groups,
     )
+
+
+def held_out_classes(labels: Labels, held: HeldOut) -> tuple[Ints, ByGroups | None]:
+    """Return ``left_out`` and ``by_groups`` of a `Fit`."""
+    return _of_all(labels, held.rows, held.scores.argmax(1), -1), _by_groups(labels, held)
 
 
 def _can_calibrate(fair: Tensor) -> bool:

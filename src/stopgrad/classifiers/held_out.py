@@ -185,7 +185,8 @@ def hold_out(
     judge, rows = _judge(space, distinct, unseen, joined), in_turns(distinct.index)
     space = space.with_locality(judge.best(rows))
     localities = torch.full((len(kept),), space.locality, dtype=torch.float64)
-    localities[rows] = judge.without_each(rows)
+    if len(rows) <= SUPPORT:  # of more labels, few have chosen the kernel, and each other one is dear
+        localities[rows] = judge.without_each(rows)
 
     def scored(labels: Labels) -> HeldOut:
         held = _with_own_kernels(space, labels, unseen, joined, queries, localities)

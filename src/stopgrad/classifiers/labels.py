@@ -3,7 +3,7 @@
 import hashlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 import numpy as np
 from numpy.typing import NDArray
@@ -23,6 +23,16 @@ Mask = NDArray[np.bool_]
 
 RESERVED = 0.2
 """Share of a folder that is kept for the random sample."""
+
+
+class _Answered(Protocol):
+    """An `Entry`, or a line of a table."""
+
+    @property
+    def label(self) -> str: ...
+
+    @property
+    def asked(self) -> str: ...
 
 
 class Earlier(NamedTuple):
@@ -47,14 +57,13 @@ class Labels:
     """What these labels add to. Its classes are among ``classes``, even if no image here has them."""
 
     @classmethod
-    def of(cls, entries: Mapping[int, Entry], count: int) -> "Labels":
+    def of(cls, entries: Mapping[int, _Answered], count: int) -> "Labels":
         """Collect the entries of some of ``count`` rows. Classes keep the order in which they appear."""
         numbers: dict[str, int] = {}
         index, asked = np.full(count, -1), np.full(count, GIVEN, np.array(ASKED).dtype)
-        for row, entry in entries.items():
-            asked[row] = entry.asked
-            if entry.label:
-                index[row] = numbers.setdefault(entry.label, len(numbers))
+        rows, given = np.fromiter(entries, np.int64, len(entries)), entries.values()
+        asked[rows] = [one.asked for one in given]
+        index[rows] = [numbers.setdefault(one.label, len(numbers)) if one.label else -1 for one in given]
         return cls(tuple(numbers), index, asked)
 
     @property

@@ -4,19 +4,22 @@ Shapes: L labelled images, S of them that support the solution, A anchors, T tar
 Source: Rasmussen and Williams 2006, sections 5.4.2 (leaving one out) and 8.3.1 (a subset of regressors).
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple, Protocol
 
 import numpy as np
 import torch
+from scipy.linalg import blas, lapack
 from torch import Tensor
 from torch.nn.functional import normalize
 
-from stopgrad.classifiers.space import LOCAL, Space, closeness
+from stopgrad.classifiers.space import AT_ONCE, LOCAL, Space, closeness
 from stopgrad.evaluation.cross_validation import folds
 
 SUPPORT = 2000
 """Most supporting images. More labels than these still count, at a cost that grows linearly."""
+KEPT = 25_000
+"""Most labels whose kernel with the support is kept in memory, and not computed a second time."""
 RIDGE, RIDGES = 0.04, (0.2, 1.0)
 """A classifier's ridge for each label per class, and its limits. Many labels can outvote a wrong one."""
 LINEAR_RIDGE = 0.08
@@ -45,7 +48,7 @@ class Solution(NamedTuple):
 
     def scores(self, space: Space, rows: Tensor) -> Tensor:
         """Return the scores of some images of the space."""
-        scores = space.kernel(rows, self.support) @ self.weights
+        scores = space.kernel_times(rows, self.support, self.weights)
         return scores if self.prior is None else scores + self.prior.scores(space.vectors[rows])
 
 
@@ -87,20 +90,32 @@ def solve(
         influence = (asked * inverse).sum(1, keepdim=True)  # of each target on its own prediction
         return Solution(support, weights.float(), (asked @ weights - influence * errors).float())
 
-    moments, products = _sums(space, rows, targets, support)
-    factor = torch.linalg.cholesky(moments + _penalty(kernel, ridge))
-    weights, left_out = torch.cholesky_solve(products, factor), []
-    for some, wanted in zip(rows.split(SUPPORT), targets.split(SUPPORT), strict=True):
-        features = space.kernel(some, support).double()
-        leverage = torch.linalg.solve_triangular(factor, features.T, upper=False).square().sum(0)
-        errors = (wanted - features @ weights) / (1 - leverage[:, None])
-        if queries is None:
+    kept = list(space.kernel_in_parts(rows, support)) if len(rows) <= KEPT else None
+    moments, products = _sums(kept or space.kernel_in_parts(rows, support), targets)
+    factor = torch.linalg.cholesky(moments.add_(_penalty(kernel, ridge)))
+    weights, left_out = torch.cholesky_solve(products, factor).float(), []
+    undo = np.asfortranarray(lapack.dtrtri(factor.numpy(), lower=True)[0], np.float32)
+
+    def whitened(features: Tensor) -> Tensor:
+        return torch.from_numpy(blas.strmm(1, undo, features.numpy().T, lower=True)).T
+
+    parts = kept or space.kernel_in_parts(rows, support)
+    all_asked = None if queries is None else _in_parts(queries, space, rows, support)
+    for features, wanted in zip(parts, targets.float().split(AT_ONCE), strict=True):
+        white = whitened(features)
+        errors = (wanted - features @ weights) / (1 - white.square().sum(1, keepdim=True))
+        if all_asked is None:
             left_out.append(wanted - errors)
         else:
-            asked = queries.kernel(space, some, support).double()
-            influence = (asked * torch.cholesky_solve(features.T, factor).T).sum(1, keepdim=True)
+            influence = (whitened(asked := next(all_asked)) * white).sum(1, keepdim=True)
             left_out.append(asked @ weights - influence * errors)
-    return Solution(support, weights.float(), torch.cat(left_out).float())
+    return Solution(support, weights, torch.cat(left_out))
+
+
+def _in_parts(queries: Queries, space: Space, rows: Tensor, support: Tensor) -> Iterator[Tensor]:
+    """Do `Space.kernel_in_parts` for queries, each call of which has a large fixed cost."""
+    for some in rows.split(32 * AT_ONCE):
+        yield from queries.kernel(space, some, support).split(AT_ONCE)
 
 
 def group_folds(classes: Tensor, groups: Tensor) -> Tensor | None:
@@ -121,7 +136,7 @@ def from_other_folds(
         return _without_each(space, rows, targets.double(), ridge, fold, queries)
     # one pass gives the sums for all folds; the support is used without its labels
     support, held = rows[:SUPPORT], [fold == number for number in fold.unique()]
-    sums = [_sums(space, rows[own], targets[own].double(), support) for own in held]
+    sums = [_sums(space.kernel_in_parts(rows[own], support), targets[own].double()) for own in held]
     moments = _penalty(space.kernel(support, support).double(), ridge) + sum(one for one, _ in sums)
     products = sum(one for _, one in sums)
     predicted = torch.empty(targets.shape)
@@ -189,15 +204,14 @@ def _penalty(kernel: Tensor, ridge: float) -> Tensor:
     return ridge * (kernel + 1e-2 * torch.eye(len(kernel)))  # copies would make it singular
 
 
-def _sums(space: Space, rows: Tensor, targets: Tensor, support: Tensor) -> tuple[Tensor, Tensor]:
-    """Return both sides of the normal equations, (S, S) and (S, T), without the penalty."""
-    moments = targets.new_zeros(len(support), len(support))
-    products = targets.new_zeros(len(support), targets.shape[1])
-    for some, wanted in zip(rows.split(SUPPORT), targets.split(SUPPORT), strict=True):
-        features = space.kernel(some, support).double()
-        moments += features.T @ features
-        products += features.T @ wanted
-    return moments, products
+def _sums(kernel: Iterable[Tensor], targets: Tensor) -> tuple[Tensor, Tensor]:
+    """Return both sides of the normal equations, (S, S) and (S, T), from `Space.kernel_in_parts`."""
+    upper, products = np.zeros((SUPPORT, SUPPORT), order="F"), targets.new_zeros(SUPPORT, targets.shape[1])
+    for part, wanted in zip(kernel, targets.split(AT_ONCE), strict=True):
+        features = part.double()
+        upper = blas.dsyrk(1, features.numpy().T, 1, upper, overwrite_c=True)  # half the work of a product
+        products.addmm_(features.T, wanted)
+    return torch.from_numpy(upper + np.triu(upper, 1).T), products
 
 
 def in_turns(index: np.ndarray) -> Tensor:

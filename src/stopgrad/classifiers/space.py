@@ -11,7 +11,7 @@ Shapes: N images, D width of their vectors, A anchors.
 """
 
 import copy
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 import numpy as np
 import torch
@@ -21,6 +21,8 @@ from torch.nn.functional import embedding_bag, normalize
 from stopgrad.classifiers.neighbours import Index, nearest
 
 ANCHORS = 3000
+AT_ONCE = 256
+"""Number of images whose kernel with a support fits into the processor's cache."""
 NEIGHBOURS, ATTACHED = 6, 10
 """Number of anchors that an anchor is joined with, and that an image is attached to. The second is larger."""
 SPREAD = 0.98
@@ -40,7 +42,7 @@ def closeness(cosines: Tensor, locality: float = LOCAL) -> Tensor:
     curved = cosines.exp() - 1
     if locality != LOCAL:
         curved = locality * curved + (1 - locality) * cosines
-    return DIRECT * curved + CONSTANT
+    return curved.mul_(DIRECT).add_(CONSTANT)
 
 
 def strength(cosines: Tensor) -> Tensor:
@@ -139,6 +141,21 @@ class Space:
     def kernel(self, rows: Tensor, others: Tensor) -> Tensor:
         """Return how alike each of ``rows`` is to each of ``others``. It is positive semi-definite."""
         return _joined(*self._parts(rows, others), self.locality)
+
+    def kernel_in_parts(self, rows: Tensor, others: Tensor) -> Iterator[Tensor]:
+        """Yield the `kernel`, for `AT_ONCE` of the ``rows`` at a time."""
+        reached, units = self.at(others, self.reach).T.contiguous(), self.units[others].T
+        for some in rows.split(AT_ONCE):
+            yield _joined(self.at(some, reached), self.units[some] @ units, self.locality)
+
+    def kernel_times(self, rows: Tensor, others: Tensor, weights: Tensor) -> Tensor:
+        """Return the product of the `kernel` with the ``weights`` of the ``others``, which takes less work."""
+        units = self.units[others].T
+        direct = [
+            closeness(self.units[some] @ units, self.locality) @ weights for some in rows.split(AT_ONCE)
+        ]
+        spread = self.at(others, self.reach).T @ weights
+        return torch.cat(direct).add_(self.at(rows, spread), alpha=self.locality)
 
     def kernels(self, rows: Tensor, localities: Sequence[float]) -> Tensor:
         """Return the `kernel` among some rows (L,) at each of K localities, (K, L, L)."""

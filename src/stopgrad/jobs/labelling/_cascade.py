@@ -5,7 +5,7 @@ from functools import cached_property
 import numpy as np
 
 from stopgrad.classifiers.cascade import Cascade, Pairs, fit_cascade
-from stopgrad.classifiers.classifier import fit_classes
+from stopgrad.classifiers.held_out import hold_out
 from stopgrad.classifiers.labels import Ints
 from stopgrad.classifiers.space import Space
 from stopgrad.jobs.inference.cascade import paired_rows, suits_labels
@@ -46,11 +46,11 @@ class CascadeRounds(Preview):
         if (cascade := self._first) is not None:
             if len(added := self._with_both(self._added)):
                 cascade = self._fitted(np.union1d(self._paired, added), cascade) or cascade
-            return scored_by(cascade.fit, pool.rows[self._places], known)
+            return scored_by(cascade.fit.held, pool.rows[self._places], known)
         if not can_fit(rows := pool.rows[self._paired], known):
             return Scored()
         inside, space = known.take(rows), Space(pool.vectors[self._paired])  # no cheap vector will be used
-        return scored_by(fit_classes(space, inside.labels, ~inside.learned, inside.groups), rows, known)
+        return scored_by(hold_out(space, inside.labels, ~inside.learned, inside.groups), rows, known)
 
     def _with_both(self, places: Ints) -> Ints:
         return places[(self.pool.exact & self._cheap.known)[places]]

@@ -11,8 +11,8 @@ import torch
 from numpy.typing import NDArray
 
 from stopgrad.classifiers._joined_groups import joined_like
-from stopgrad.classifiers.classifier import Fit, fit_classes
-from stopgrad.classifiers.held_out import solve_classes, space_for
+from stopgrad.classifiers.classifier import fit_classes, held_out_classes
+from stopgrad.classifiers.held_out import HeldOut, hold_out, solve_classes, space_for
 from stopgrad.classifiers.labels import Ints
 from stopgrad.classifiers.model import lead
 from stopgrad.classifiers.ridge import Solution, in_turns
@@ -53,12 +53,12 @@ class Preview:
         """Each label, scored from the others."""
         pool, known = self.pool, self.known
         inside = known.take(pool.rows)
-        fit = fit_classes(pool.space, inside.labels, ~inside.learned, inside.groups)
-        scored = scored_by(fit, pool.rows, known)
+        held = hold_out(pool.space, inside.labels, ~inside.learned, inside.groups)
+        scored = scored_by(held, pool.rows, known)
         readable = len(known.lots) - len(pool.unreadable)
         if pool.exact.sum() < readable:  # predictions from other vectors would bias the shares
             return scored
-        return scored._replace(predicted=_predicted_by(fit.held.solution, fit.held.space, pool, known)[0])
+        return scored._replace(predicted=_predicted_by(held.solution, held.space, pool, known)[0])
 
 
 def predictions(pool: Pool, known: KnownLabels) -> tuple[Ints, NDArray[np.float32]]:
@@ -72,7 +72,7 @@ def predictions(pool: Pool, known: KnownLabels) -> tuple[Ints, NDArray[np.float3
 def _predicted_by(
     solution: Solution, space: Space, pool: Pool, known: KnownLabels
 ) -> tuple[Ints, NDArray[np.float32]]:
-    batches = torch.arange(len(pool.rows)).split(8192)
+    batches = torch.arange(len(pool.rows)).split(32_768)
     scores = torch.cat([solution.scores(space, rows) for rows in batches])
     return _classes(scores.argmax(1).numpy(), pool.rows, known), _column(
         lead(scores).numpy(), pool.rows, known
@@ -95,12 +95,13 @@ def doubts(
     return _column(fit.doubt, rows, known), _classes(np.where(fit.doubtful, fit.instead, -1), rows, known)
 
 
-def scored_by(fit: Fit, rows: Ints, known: KnownLabels) -> Scored:
-    left_out = _classes(fit.left_out, rows, known)
-    if fit.by_groups is None:
-        return Scored(left_out)
-    groups = joined_like(known.groups, rows, fit.by_groups.groups)
-    return Scored(left_out, ByGroups(_classes(fit.by_groups.predicted, rows, known), groups))
+def scored_by(held: HeldOut, rows: Ints, known: KnownLabels) -> Scored:
+    """Return the classes that the labels of some ``rows`` get when they are ``held`` out."""
+    left_out, by_groups = held_out_classes(known.take(rows).labels, held)
+    if by_groups is not None:
+        groups = joined_like(known.groups, rows, by_groups.groups)
+        by_groups = ByGroups(_classes(by_groups.predicted, rows, known), groups)
+    return Scored(_classes(left_out, rows, known), by_groups)
 
 
 def _classes(numbers: Ints, rows: Ints, known: KnownLabels) -> Ints:

@@ -263,6 +263,7 @@ class Record:
         """Keep an audit with the table that is written."""
         with self._changing():
             self.audit_files.save(audit, self._layers.tables[-1].folder)
+            self._layers.tables[-1].leave_as_it_is()
             self._borrowed = None
 
     def drawing(self) -> AbstractContextManager[bool]:
@@ -426,6 +427,9 @@ class Record:
         for said in tables:
             if said.classes and _are_measured(lines) != _are_measured(said.lines):
                 lines = {}  # classes and measurements answer different questions
+            if not lines:
+                lines = {row: line for row, line in said.lines.items() if line.label or line.asked}
+                continue
             earlier = {line.label for line in lines.values()}
             spelling = {class_key(label): label for label in earlier}
             for row, line in said.lines.items():
@@ -454,7 +458,7 @@ class Record:
     def _known(self) -> KnownLabels:
         tables, count, overruled = self._said(), len(self.ids), list[int]()
         lines = self._current(tables, overruled)
-        labels, values = Labels.of(_entries(lines), count), None
+        labels, values = Labels.of(lines, count), None
         if _are_measured(lines):
             values = np.full(count, np.nan)
             values[list(lines)] = [np.nan if line.value is None else line.value for line in lines.values()]

@@ -127,7 +127,7 @@ class Table:
         self._is_first_reading = True
         self._stored: list[bytes] = []
         self._last: tuple[Stamp | None, Said] | None = None
-        self._next: tuple[Stamp, Said] | None = None  # what a change has made of it, if that is known
+        self._next: tuple[Stamp | None, Said] | None = None  # what a change has made of it, if that is known
 
     @property
     def can_write(self) -> bool:
@@ -170,6 +170,10 @@ class Table:
             ) from error
         finally:
             self._last, self._next = self._next, None
+
+    def leave_as_it_is(self) -> None:
+        """Say, within `changing`, that nothing was changed. The table then need not be parsed again."""
+        self._next = self._last
 
     def write(
         self, said: Said, changes: Mapping[int, Entry], groups: Mapping[int, str], confirm: bool = False
