@@ -30,7 +30,9 @@ class Own(Pair):
     ({"pairing": [Own(query="p1", key="t2")]}, "pairing.0: Own is your subclass of Pair"),
 ])  # fmt: skip
 def test_a_subclass_is_refused_before_anything_is_written(settings, message, tmp_path):
-    with pytest.raises(UsageError, match=f"^{message}, which a run can neither record nor resume.*loop$"):
+    with pytest.raises(
+        UsageError, match=f"^{message}, which a run can neither record nor resume.*sg.Method$"
+    ):
         sg.pretrain("digits", "directpred", tmp_path / "run", recipe="digits-smoke", plan=True, **settings)
     assert not (tmp_path / "run").exists()
 

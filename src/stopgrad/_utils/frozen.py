@@ -28,7 +28,9 @@ class Frozen(BaseModel):
         Raises:
             pydantic.ValidationError: for an unknown field or a value outside its range.
         """
-        return type(self).model_validate({**dict(self), **changes})
+        changed = type(self).model_validate({**dict(self), **changes})
+        changed.model_fields_set.intersection_update({*self.model_fields_set, *changes})  # the rest is unsaid
+        return changed
 
 
 def refuse_subclasses(value: Any, path: str = "") -> None:
@@ -41,7 +43,7 @@ def refuse_subclasses(value: Any, path: str = "") -> None:
         if ours is not type(value):
             raise UsageError(
                 f"{path}: {type(value).__name__} is your subclass of {ours.__name__}, which a run can "
-                "neither record nor resume; give stopgrad's own settings, or train it in your own loop"
+                "neither record nor resume; write your part as a plain module or function, see sg.Method"
             )
         value = dict(value)
     if isinstance(value, Mapping | list | tuple):

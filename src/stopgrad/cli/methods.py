@@ -1,10 +1,13 @@
 """`stopgrad methods`: list and explain the training methods."""
 
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
 from stopgrad.cli.output import Json, console, show, table
+
+if TYPE_CHECKING:
+    from stopgrad.methods.catalog import Entry
 
 app = typer.Typer()
 
@@ -12,7 +15,7 @@ app = typer.Typer()
 @app.command()
 def methods(
     name: Annotated[
-        str | None, typer.Argument(help="Method to explain. Without it, all methods are listed.")
+        str | None, typer.Argument(help="Method to explain, or FILE.py:NAME. Without it, all are listed.")
     ] = None,
     as_json: Json = False,
 ) -> None:
@@ -20,9 +23,9 @@ def methods(
 
     The explanation has the method's equation, and what theory predicts for it.
     """
-    from stopgrad.methods.catalog import CATALOG, lookup
+    from stopgrad.methods.catalog import CATALOG
 
-    chosen = CATALOG.values() if name is None else [lookup(name)]
+    chosen = CATALOG.values() if name is None else [_entry(name)]
     rows: list[dict[str, Any]] = [
         {
             "name": entry.name,
@@ -46,5 +49,20 @@ def methods(
     else:
         row = rows[0]
         source = f"{row['paper']}, {row['section']}".rstrip(", ")
-        lines = [row["title"], f"Source: {source}", "", row["equation"], "", *row["notes"]]
+        lines = [
+            row["title"],
+            *([f"Source: {source}"] if source else []),
+            "",
+            row["equation"],
+            "",
+            *row["notes"],
+        ]
         show(row, False, lines)
+
+
+def _entry(name: str) -> "Entry":
+    from stopgrad._utils.own_names import is_reference
+    from stopgrad.config.own_code import method_in
+    from stopgrad.methods.catalog import entry_of, lookup
+
+    return entry_of(name)._replace(method=method_in(name)) if is_reference(name) else lookup(name)

@@ -29,7 +29,10 @@ def pretrain(
     download: Annotated[
         bool | None, typer.Option("--download", help="Download the data set if it is missing.")
     ] = None,
-    method: Annotated[str | None, typer.Option(help="Training method, from `stopgrad methods`.")] = None,
+    method: Annotated[
+        str | None,
+        typer.Option(help="Training method, from `stopgrad methods`, or your own as FILE.py:NAME."),
+    ] = None,
     model: Annotated[
         str | None,
         typer.Option(

@@ -11,7 +11,7 @@ from stopgrad.data.arrangement import Arrangement
 from stopgrad.data.augment.geometry import MIDDLE
 from stopgrad.data.sources import DataSettings, Survey
 from stopgrad.errors import UsageError, unknown
-from stopgrad.methods.catalog import lookup
+from stopgrad.methods.catalog import entry_of
 from stopgrad.methods.target import Teacher
 from stopgrad.networks.encoders import (
     CONVNET_S,
@@ -141,7 +141,7 @@ def recipe_for(name: str, method: str, data: str, started: bool) -> str:
         UsageError: for an unknown name or method.
     """
     if name == "paper":
-        name = lookup(method).recipe
+        name = entry_of(method).recipe
     if name == "auto":
         name = CONTINUE if started else OF_DATA.get(data, PHOTOGRAPHS)
     known = [PHOTOGRAPHS, CONTINUE, *RECIPES]

@@ -14,7 +14,7 @@ from stopgrad.config.schema import RunSettings, validate
 from stopgrad.data.augment.geometry import MIDDLE
 from stopgrad.data.invariances import ignoring, read_ignored
 from stopgrad.errors import UsageError
-from stopgrad.methods.catalog import CATALOG, lookup
+from stopgrad.methods.catalog import CATALOG, entry_of, is_own
 from stopgrad.methods.method import Supervised
 from stopgrad.methods.target import Teacher
 from stopgrad.networks import stages
@@ -70,7 +70,8 @@ class Request:
         method = changes.get("method", auto.method(_data(changes), facts, is_cut))
         if not isinstance(method, str):
             raise UsageError(
-                f"method: a name is needed, got {shortened(method)}. Known: {', '.join(CATALOG)}"
+                f"method: a name or an sg.Method is needed, got {shortened(method)}. "
+                f"Known: {', '.join(CATALOG)}"
             )
         started = encoder.get("weights") is not None
         recipe = auto.recipe_for(str(changes.get("recipe", "auto")), method, _data(changes), started)
@@ -182,8 +183,8 @@ def layered(request: Request) -> RunSettings:
 
 
 def _of_catalogue(request: Request, recipe: Nested, below: Nested) -> Nested:
-    entry = lookup(request.method)
-    parts = {} if isinstance(entry.method, Supervised) else entry.method.model_dump()
+    entry = entry_of(request.method)
+    parts = {} if isinstance(entry.method, Supervised) or is_own(entry.name) else entry.method.model_dump()
     return {"method": request.method, **parts, "projector": entry.projector.model_dump()}
 
 

@@ -16,7 +16,7 @@ NAMED = {"target", "predictor", "gradient", "distance"}
 
 
 def merge(base: Mapping[str, Any], changes: Mapping[str, Any]) -> dict[str, Any]:
-    """Return ``base`` with ``changes`` merged into it. A dictionary of another ``kind`` is replaced whole.
+    """Return ``base`` with ``changes`` merged into it. One of another ``kind`` or ``code`` is replaced whole.
 
     >>> merge({"distance": "cosine"}, {"distance": {"kind": "infonce", "temperature": 0.1}})
     {'distance': {'kind': 'infonce', 'temperature': 0.1}}
@@ -27,7 +27,7 @@ def merge(base: Mapping[str, Any], changes: Mapping[str, Any]) -> dict[str, Any]
         if key in NAMED:
             old, value = named(old), named(value)
         if isinstance(old, Mapping) and isinstance(value, Mapping):
-            other_kind = "kind" in old and value.get("kind", old["kind"]) != old["kind"]
+            other_kind = any(tag in old and value.get(tag, old[tag]) != old[tag] for tag in ("kind", "code"))
             merged[key] = dict(value) if other_kind else merge(old, value)
         else:
             merged[key] = value

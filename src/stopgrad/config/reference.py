@@ -141,7 +141,10 @@ def _groups(path: str, model: type[BaseModel], kind: str = "", recipes: bool = T
             tag = tag_field(one) if len(inner) > 1 else None
             own = "" if tag is None else f"{tag}={one.model_fields[tag].default}"
             yield from _groups(
-                f"{prefix}{name}{'[]' if _is_list(field.annotation) else ''}", one, own, recipes
+                prefix + name + ("[]" if _is_list(field.annotation) else ".NAME" * (name == "terms")),
+                one,
+                own,
+                recipes,
             )
 
 
@@ -153,6 +156,8 @@ def _setting(path: str, field: FieldInfo, recipes: bool) -> Setting:
         default = ""
     elif field.is_required() and (path.startswith(WHOLE) or not recipes):
         default = "needed"
+    elif path.endswith((".code", ".sha256")):
+        default = "from your code"
     elif recipes and (field.is_required() or models or path in _set_by_recipes()):
         default = "by the recipe"
     else:

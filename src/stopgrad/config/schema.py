@@ -8,6 +8,7 @@ import yaml
 from pydantic import Field, ValidationError, model_validator
 
 from stopgrad._utils.frozen import Frozen
+from stopgrad._utils.own import Own
 from stopgrad.config.auto import USUAL_METHOD
 from stopgrad.config.flags import Compile, Device, OnCollapse, Precision
 from stopgrad.config.messages import describe
@@ -16,7 +17,7 @@ from stopgrad.config.parse import merge
 from stopgrad.data.sources import DataSettings
 from stopgrad.data.views import Views, preset
 from stopgrad.errors import UsageError
-from stopgrad.methods.catalog import lookup
+from stopgrad.methods.catalog import entry_of, is_own
 from stopgrad.methods.distances import DistanceSettings
 from stopgrad.methods.gradient import GradientSettings
 from stopgrad.methods.method import Method, Supervised
@@ -24,6 +25,7 @@ from stopgrad.methods.pairing import Pair
 from stopgrad.methods.predictors import PredictorSettings
 from stopgrad.methods.self_training import SelfTraining
 from stopgrad.methods.target import Ema, ExtraTeacher, Target, Teacher
+from stopgrad.methods.terms import Terms
 from stopgrad.migrations.settings import migrate_settings
 from stopgrad.networks.encoders import EncoderSettings
 from stopgrad.networks.heads import ProjectorSettings
@@ -31,8 +33,8 @@ from stopgrad.networks.stages import STAGES, check_frozen
 from stopgrad.stored.formats import KEY, SETTINGS
 
 AXES = ("target", "predictor", "gradient", "pairing", "distance")
-OPTIONS = (*AXES, "teacher")
-"""The options of a method. Only the teacher may be missing."""
+OPTIONS = (*AXES, "teacher", "terms")
+"""The options of a method. Only the teacher and the terms may be missing."""
 
 
 class EvaluationSettings(Frozen):
@@ -91,9 +93,10 @@ class RunSettings(StoredSettings):
     """
 
     method: str = USUAL_METHOD
-    """Name of the training method; `stopgrad methods` lists them. The method sets the defaults of target,
-    predictor, gradient, pairing and distance. For your own images the default is isoloss, and for a named
-    data set directpred. From published weights it is distil, and from a run isoloss."""
+    """Name of the training method; `stopgrad methods` lists them. FILE.py:NAME is your own. The method sets
+    the defaults of target, predictor, gradient, pairing and distance. For your own images the default is
+    isoloss, and for a named data set directpred. From published weights it is distil, and from a run
+    isoloss."""
     target: Target | None = None
     """What computes the vectors that the encoder learns to predict: the encoder itself, a slowly changing
     copy of it, or another network, the teacher."""
@@ -107,6 +110,8 @@ class RunSettings(StoredSettings):
     """How two vectors are compared: the loss of one pair."""
     teacher: ExtraTeacher | None = None
     """A network that the encoder also learns from, in addition to the method. null: none."""
+    terms: Terms = None
+    """Your own functions whose values are added to the loss, by name. null: none."""
     self_training: SelfTraining | None = None
     """How images without a label are learned from. Only runs of `stopgrad finetune` have it."""
     recipe: str = "auto"
@@ -188,15 +193,18 @@ class RunSettings(StoredSettings):
     @model_validator(mode="after")
     def _whole(self) -> Self:
         parts = {axis: getattr(self, axis) for axis in AXES}
-        if isinstance(lookup(self.method).method, Supervised):
+        if isinstance(entry_of(self.method).method, Supervised):
             given = [axis for axis, part in parts.items() if part is not None]
             if given:
                 raise ValueError(f"{given[0]}: method 'supervised' has no {given[0]}, remove it")
-            if self.teacher is not None:
-                raise ValueError("teacher: method 'supervised' has no teacher, remove it")
+            for extra in ("teacher", "terms"):
+                if getattr(self, extra) is not None:
+                    raise ValueError(f"{extra}: method 'supervised' has no {extra}, remove it")
             if self.view_passes == "joint":
                 raise ValueError("view_passes: method 'supervised' has only separate passes")
         elif missing := [axis for axis, part in parts.items() if part is None]:
+            if is_own(self.method) and "pairing" in missing:
+                raise ValueError("method: a settings file never imports code; give --method FILE.py:NAME")
             raise ValueError(f"{missing[0]}: method '{self.method}' needs a {missing[0]}, it cannot be null")
         try:
             _ = self.full_method
@@ -221,6 +229,19 @@ class RunSettings(StoredSettings):
             return Supervised()
         names = (*OPTIONS, "view_count", "view_passes")
         return Method.model_validate({name: getattr(self, name) for name in names})
+
+    @property
+    def own_parts(self) -> dict[str, Own]:
+        """The parts of the method that are the user's own code, by the path of their settings."""
+        method = self.full_method
+        return method.own_parts if isinstance(method, Method) else {}
+
+    def without_own_parts(self) -> Self:
+        """Return settings with the same encoder and projector that need none of the user's code."""
+        method = self.full_method
+        if not isinstance(method, Method) or not method.own_parts:
+            return self
+        return self.but(**dict(method.without_own_parts()))
 
     @property
     def views_per_image(self) -> int:
@@ -299,9 +320,12 @@ def facts_of(settings: RunSettings) -> dict[str, Any]:
 
     The result is empty for methods with negatives, with loss terms over the whole batch, or with a teacher.
     By design, they need no stop-gradient, no predictor and no moving target. It is also empty if the target
-    is centred, as in DINO: centring replaces the predictor.
+    is centred, as in DINO: centring replaces the predictor. A user's own target, distance or term
+    may do so too.
     """
     method = settings.full_method
+    if settings.own_parts.keys() - {"predictor"}:
+        return {}
     if not isinstance(method, Method) or method.distance.of_batch or isinstance(method.target, Teacher):
         return {}
     if isinstance(method.target, Ema) and method.target.centring is not None:

@@ -187,6 +187,7 @@ def family_of(parts: Mapping[str, Any]) -> str | None:
             and target["kind"] in ("same", "ema")
             and target.get("centring") is None
             and parts.get("teacher") is None
+            and parts.get("terms") is None
         )
     except (KeyError, TypeError):
         return None

@@ -33,7 +33,7 @@ def new_folder(data: str, method: str, seed: int) -> Path:
 
 def each_run_name(data: str, method: str, seed: int) -> Iterator[Path]:
     """Yield the folders that a run without ``out`` may get, the first choice first."""
-    stem = f"{Path(data).resolve().name}-{method}-{seed}"
+    stem = f"{Path(data).resolve().name}-{method.replace('.py:', '-').replace(':', '-')}-{seed}"
     if WINDOWS:  # hf:NAME and patterns of shards have characters that it forbids
         stem = re.sub(r'[<>:"|?*]', "-", stem)
     runs = Path("runs")

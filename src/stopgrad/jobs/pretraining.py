@@ -12,6 +12,7 @@ from stopgrad._utils.resize import Fit
 from stopgrad.config import flags
 from stopgrad.config.inspection import inspect
 from stopgrad.config.layers import section
+from stopgrad.config.own_code import with_own_code
 from stopgrad.config.parse import merge
 from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import RunSettings
@@ -23,6 +24,7 @@ from stopgrad.data.tiles.scan import deadline_of
 from stopgrad.errors import UsageError
 from stopgrad.jobs import new_runs
 from stopgrad.jobs.inputs import Data, changes_of, job, with_labels
+from stopgrad.methods.method import Method
 from stopgrad.networks._backbones import doubts_about
 from stopgrad.networks._given import MODULE, name_of, template_of
 from stopgrad.report.notebook import PlanSummary, Summary
@@ -36,7 +38,7 @@ from stopgrad.training.given import given_settings
 @job()
 def pretrain(
     data: Data = None,
-    method: str | None = None,
+    method: str | Method | None = None,
     out: str | Path | None = None,
     *,
     labels: Any = None,
@@ -74,6 +76,7 @@ def pretrain(
     Args:
         data: the images, as for `adapt`; "digits" by default.
         method: a name from the catalogue (`stopgrad methods`); by default the best one for these images.
+            Or your own: a `Method`, or "idea.py:method" for one in a file.
         out: run folder; by default a new one in ``runs/``, named after data, method and seed.
         labels: a table of labels, as for `adapt`. They are used for evaluation only.
         tile: the size of tiles, as for `adapt`.
@@ -129,7 +132,7 @@ def pretrain(
         for doubt in doubts_about(module):
             warnings.warn(doubt, stacklevel=3)
     data, labels = with_labels(data, labels, quiet), None
-    changes = changes_of({**locals(), "fit": None}, settings)
+    changes = with_own_code(changes_of({**locals(), "fit": None}, settings))
     if str(model).startswith(MODULE):  # no recipe replaces its first layer
         changes = merge({"encoder": {"first_layer": "random", "stem": "auto"}}, changes)
     if fit is not None:

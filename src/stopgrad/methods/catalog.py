@@ -7,6 +7,7 @@ A paper's optimiser, schedule, widths and epochs are its recipe, see `stopgrad.c
 from functools import partial
 from typing import NamedTuple
 
+from stopgrad._utils.own_names import OWN, is_reference
 from stopgrad.errors import unknown
 from stopgrad.methods.distances import (
     BarlowTwins,
@@ -47,7 +48,7 @@ SIMSIAM_PROJECTOR = ProjectorSettings(final_bn="plain")
 BYOL_PROJECTOR = ProjectorSettings(final_bn="none")
 
 simsiam = Method(target=Same(stop_gradient=True), predictor=Mlp())
-byol = simsiam.but(target=Ema(tau=0.996))
+byol = simsiam.but(target=Ema())
 directpred = byol.but(predictor=Spectral())
 byol_prime = byol.but(pairing=raft_pairs(1, -1), distance=SquaredL2())
 raft = byol_prime.but(pairing=raft_pairs(1, 1))
@@ -207,6 +208,16 @@ CATALOG: dict[str, Entry] = {
               "this project", "stopgrad"),
     )
 }  # fmt: skip
+
+
+def is_own(name: str) -> bool:
+    """Whether a run's method is the user's: "own" if it came from Python, else ``file.py:name``."""
+    return name == OWN or is_reference(name)
+
+
+def entry_of(name: str) -> Entry:
+    """Return the entry for the method of a run. The parts of a user's method are in the run's settings."""
+    return Entry(name, Method(), "Your own method", "", "", "") if is_own(name) else lookup(name)
 
 
 def lookup(name: str) -> Entry:

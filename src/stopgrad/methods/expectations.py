@@ -85,6 +85,8 @@ OF_PAIRING = {
 
 def expectations(method: Any) -> list[str]:
     """Return the texts for a method, at least one."""
+    if method.own_parts:
+        return ["The method has parts of your own, which no theory here covers."]
     lines = [*_of_stopping(method), *_of_pairing(method), *_of_kind(method.target)]
     if isinstance(method.target, Teacher) and method.target.weights is None:
         lines.append(

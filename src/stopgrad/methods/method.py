@@ -17,14 +17,16 @@ from torch import Tensor, nn
 from torch.func import functional_call
 
 from stopgrad._utils.frozen import Frozen
+from stopgrad._utils.own import Own
 from stopgrad._utils.ranks import all_gather_with_grad
-from stopgrad.methods.distances import Cosine, Distance, DistanceSettings, SigReg
-from stopgrad.methods.distances.sigreg import Directions
+from stopgrad.methods.distances import Cosine, Distance, DistanceSettings
 from stopgrad.methods.expectations import expectations
 from stopgrad.methods.gradient import Decomposed, Exact, GradientRule, GradientSettings, Tangential
+from stopgrad.methods.own import own_code
 from stopgrad.methods.pairing import CROSS_VIEW, Node, Pair, as_sum
-from stopgrad.methods.predictors import Identity, Mlp, Predictor, PredictorSettings
+from stopgrad.methods.predictors import Identity, Mlp, OwnPredictor, Predictor, PredictorSettings
 from stopgrad.methods.target import Expectation, ExtraTeacher, Same, Target, Teacher
+from stopgrad.methods.terms import Terms
 from stopgrad.networks.encoders import Encoder
 from stopgrad.networks.heads import ProjectorSettings, build_projector
 
@@ -111,6 +113,10 @@ class Method(Frozen):
     Combinations that collapse are allowed, because one may want to study collapse. `notes` returns what
     theory expects. A ``teacher`` can be added to every method.
 
+    Target, predictor and distance are the name of one of our kinds, its settings, or your own module or
+    function. ``terms`` are your own functions of a step's vectors, whose values are added to the loss. See
+    docs/guides/own_method.md.
+
     The pairing names two views. With a larger ``view_count``, the loss is its mean over all ordered pairs of
     different views. With ``view_passes="joint"``, all views pass through the networks as one batch.
 
@@ -127,6 +133,7 @@ class Method(Frozen):
     pairing: tuple[Pair, ...] = CROSS_VIEW
     distance: DistanceSettings = Cosine()
     teacher: ExtraTeacher | None = None
+    terms: Terms = None
     view_count: int = Field(2, ge=2)
     view_passes: Literal["separate", "joint"] = "separate"
 
@@ -256,6 +263,17 @@ class Method(Frozen):
         return not learned or any("p" in pair.query for pair in self.pairing)
 
     @property
+    def own_parts(self) -> dict[str, Own]:
+        """The parts that are the user's own code, by the path of their settings."""
+        own = {name: part for name, part in self if isinstance(part, Own)}
+        return own | {f"terms.{name}": term for name, term in (self.terms or {}).items()}
+
+    def without_own_parts(self) -> Self:
+        """Return a method with the same encoder and projector that needs none of the user's code."""
+        plain = {"target": Same(), "predictor": Identity(), "distance": Cosine()}
+        return self.but(terms=None, **{name: plain[name] for name in plain.keys() & self.own_parts.keys()})
+
+    @property
     def views(self) -> int:
         """Number of views of each image that a step needs."""
         return self.target.views if isinstance(self.target, Expectation) else self.view_count
@@ -285,6 +303,7 @@ class Method(Frozen):
         terms = as_sum(self.pairing)
         if self.view_count > 2:
             terms += ", as a mean with all pairs of different views in place of 1 and 2"
+        terms += "".join(f", plus {term}" for term in (self.terms or {}).values())
         views = "1, 2" if self.views == 2 else f"1 to {self.views}"
         inverse = ", inv another such network" if "inv" in self.functions else ""
         return (
@@ -324,7 +343,10 @@ class _Values:
 
 
 class SiameseLearner(Learner):
-    """An encoder, projector and predictor for all views, with a target network that may be the same one."""
+    """An encoder, projector and predictor for all views, with a target network that may be the same one.
+
+    A user's own parts run only in `join`. So `branch` can always be compiled, and run in two threads.
+    """
 
     def __init__(
         self,
@@ -343,9 +365,11 @@ class SiameseLearner(Learner):
         self.target = method.target.build(self.online, projector.out, images, teacher)
         extra = method.teacher
         self.teacher = None if extra is None else extra.build_loss(encoder.width, teacher)
-        self.steps = (
-            Directions(method.distance, projector.out) if isinstance(method.distance, SigReg) else None
-        )
+        self.distance = method.distance.build(projector.out)
+        terms = (method.terms or {}).values()
+        self.terms = nn.ModuleList(term.build(projector.out) for term in terms) if terms else None
+        self._predicts_late = isinstance(method.predictor, OwnPredictor)
+        self._own = own_code(self)
 
     @property
     def online(self) -> nn.Sequential:
@@ -370,18 +394,24 @@ class SiameseLearner(Learner):
         h = self.encoder(x)
         z = self.projector(h if self.teacher is None else self.teacher.gate(h))
         taught = h if self.teacher is None else self.teacher.target.branch(x, h)
-        return Branch(h, z, self.predictor(z), self.target.branch(x, z), taught)
+        return Branch(h, z, z if self._predicts_late else self.predictor(z), self.target.branch(x, z), taught)
 
     def join(
         self, branches: Sequence[Branch], labels: Tensor | None = None, indices: Tensor | None = None
     ) -> Nodes:
         """Compute the method's loss; ``labels`` are not used."""
         h, z, p, t, taught = zip(*branches, strict=True)
+        if self._predicts_late:
+            is_joint = self.method.view_passes == "joint"
+            p = self.predictor(torch.cat(z)).chunk(len(z)) if is_joint else tuple(map(self.predictor, z))
         if isinstance(self.predictor, Predictor):  # a user may have put any module in its place
             p = self.predictor.join(z, p)
-        t = self.target.join(t, indices)
-        distance = None if self.steps is None else self.steps.distance  # new directions in each step
+        t = self.target.join(t, indices, z)
+        distance = None if self.distance is None else self.distance.current
         loss = self.method.loss(z, p, t, self.predictor, self.inverse, distance)
+        for term in self.terms or ():
+            keys = [tv.detach() for tv in t] if self.method.stops_gradient else t
+            loss = loss + term({"h": h, "z": z, "p": p, "t": keys})
         if self.teacher is not None:
             loss = loss + self.teacher(h, taught, indices)
         return Nodes(loss, h, z, p, t, indices)
@@ -396,8 +426,10 @@ class SiameseLearner(Learner):
         self.target.after_step(self.online, t, nodes.indices, progress)
         if self.teacher is not None:
             self.teacher.after_step(progress)
-        if self.steps is not None:
-            self.steps.advance()
+        if self.distance is not None:
+            self.distance.after_step()
+        for part in self._own:
+            part.update({**nodes._asdict(), "progress": progress, "online": self.online})
 
 
 class Supervised(Frozen):

@@ -9,12 +9,13 @@ images of view v, z_v (B, D) their online projections g(f(x_v)), t_v (B, D) thei
 
 from typing import Annotated, Any, Literal
 
-from pydantic import Field
+from pydantic import BeforeValidator, Field
 from torch import nn
 
 from stopgrad._utils.frozen import Frozen
 from stopgrad._utils.resize import PLAIN, Resize
 from stopgrad.errors import UsageError
+from stopgrad.methods.own_target import OwnTarget
 from stopgrad.methods.target_modules import (
     Buffers,
     Centre,
@@ -262,4 +263,8 @@ class Expectation(Frozen):
         return ExpectationTarget(self.views)
 
 
-Target = Annotated[Same | Ema | Memory | Expectation | Teacher, Field(discriminator="kind")]
+Target = Annotated[
+    Same | Ema | Memory | Expectation | Teacher | OwnTarget,
+    Field(discriminator="kind"),
+    BeforeValidator(OwnTarget.accepted),
+]

@@ -46,8 +46,10 @@ class TargetModule(nn.Module):
         """Return what `join` needs of one view, from its images (B, C, S, S) and projections (B, D)."""
         return z
 
-    def join(self, t: Sequence[Tensor], indices: Tensor | None) -> tuple[Tensor, ...]:
-        """Return t_v (B, D) of each view, from the outputs of `branch` and the images' indices (B,)."""
+    def join(
+        self, t: Sequence[Tensor], indices: Tensor | None, z: Sequence[Tensor] = ()
+    ) -> tuple[Tensor, ...]:
+        """Return t_v (B, D) of each view, from `branch`, the images' indices (B,) and their projections."""
         return tuple(t)
 
     def after_step(
@@ -192,7 +194,9 @@ class EmaTarget(TargetModule):
         output: Tensor = self(x)
         return output
 
-    def join(self, t: Sequence[Tensor], indices: Tensor | None) -> tuple[Tensor, ...]:
+    def join(
+        self, t: Sequence[Tensor], indices: Tensor | None, z: Sequence[Tensor] = ()
+    ) -> tuple[Tensor, ...]:
         """The copy's projections, centred if there is a centre."""
         return tuple(t) if self.centre is None else tuple(self.centre(tv) for tv in t)
 
@@ -322,7 +326,9 @@ class MemoryTarget(TargetModule):
         return torch.stack([z, torch.where(self.seen.any(), self.initial(x), z)], dim=1)
 
     @torch.no_grad()
-    def join(self, t: Sequence[Tensor], indices: Tensor | None) -> tuple[Tensor, ...]:
+    def join(
+        self, t: Sequence[Tensor], indices: Tensor | None, z: Sequence[Tensor] = ()
+    ) -> tuple[Tensor, ...]:
         """Return m eta_x + (1 - m) z_v of every view, without gradients.
 
         Raises:
@@ -362,7 +368,9 @@ class ExpectationTarget(TargetModule):
         """Return True for the first view only."""
         return view == 1
 
-    def join(self, t: Sequence[Tensor], indices: Tensor | None) -> tuple[Tensor, ...]:
+    def join(
+        self, t: Sequence[Tensor], indices: Tensor | None, z: Sequence[Tensor] = ()
+    ) -> tuple[Tensor, ...]:
         """Return the mean of z_2, ..., z_N, without gradients, as the target of each of the N views.
 
         Raises:
@@ -447,7 +455,9 @@ class TeacherTarget(TargetModule):
         """Return the standardised features (B, D) of one view, or ``z`` if features are stored."""
         return z if self.rows is not None else self.standardised(self.network(x))
 
-    def join(self, t: Sequence[Tensor], indices: Tensor | None) -> tuple[Tensor, ...]:
+    def join(
+        self, t: Sequence[Tensor], indices: Tensor | None, z: Sequence[Tensor] = ()
+    ) -> tuple[Tensor, ...]:
         """Return the stored features of the images for all views, or ``t`` if none are stored.
 
         Raises:

@@ -1,5 +1,6 @@
 """Migrate the content of a checkpoint."""
 
+import re
 from collections.abc import Mapping
 from typing import Any
 
@@ -13,6 +14,10 @@ def migrate_checkpoint(content: dict[str, Any], version: int, source: object) ->
     content = content | {"settings": migrate_settings(content["settings"], source)}
     if version < 4 and "optimizer" in content:  # these entries came without a new version
         content |= _counters(content) | {"learner": _with_initial_network(content["learner"])}
+    if version < 7:  # SIGReg's count of steps
+        content["learner"] = {
+            re.sub(r"^steps\.", "distance.", key): w for key, w in content["learner"].items()
+        }
     return content
 
 

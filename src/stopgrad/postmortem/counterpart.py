@@ -102,6 +102,8 @@ def counterpart(settings: RunSettings) -> Counterpart | NoCounterpart:
     method = settings.full_method
     if isinstance(method, Supervised):
         return NoCounterpart(_reason(method) or "")
+    if method.own_parts:
+        return NoCounterpart(f"{next(iter(method.own_parts))}: the theory does not cover your own code")
     if not isinstance(method.gradient, Exact | StraightThrough):
         # these gradients are not valid with the Euclidean distance, so `predict` cannot be called
         kind = method.gradient.kind

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Literal, TypeGuard
 
+from stopgrad._utils.own_names import is_reference, own_parts
 from stopgrad._utils.shell import quote, quote_path
 from stopgrad.diagnostics.diagnosis import DISAGREE, NO_FAULT, Diagnosis
 from stopgrad.diagnostics.remedies import LOOK, OTHER_METHOD, as_flags
@@ -180,18 +181,25 @@ def _commands(run: Run) -> list[Step]:
     if run.adapted:
         is_copied = run.diagnosis is not None and run.diagnosis.verdict == "identical-images"
         return list(_remedies(run, folder, "") if is_copied else _after_adapting(run, folder))
-    again = f"stopgrad pretrain --config {quote_path(folder, 'config.yaml')}"
+    again = f"stopgrad pretrain --config {quote_path(folder, 'config.yaml')}{_own_code(run)}"
     if run.diagnosis is not None and run.diagnosis.verdict != "healthy":
         usable = _using(run, folder) if run.summary.get("exported") in ("start", "best") else ()
         instead = [_adapting(run, folder)] if run.diagnosis.verdict == "nothing-learned" else []
         return [*_remedies(run, folder, again), *usable, *instead]
     if not run.summary:
-        return [
-            Step("If the run was stopped, continue it.", f"stopgrad pretrain --resume --out {quote(folder)}")
-        ]
+        resume = f"stopgrad pretrain --resume --out {quote(folder)}{_own_code(run)}"
+        return [Step("If the run was stopped, continue it.", resume)]
     train, use = list(_training(run, folder, again)), list(_using(run, folder))
     steps = [*train, *use] if _part(run.summary, "learned").get("better") is False else [*use, *train]
     return [*steps, _adapting(run, folder)]
+
+
+def _own_code(run: Run) -> str:
+    """Return the flags that give a run its user's code again. FILE.py stands for an unknown file."""
+    own, method = own_parts(run.settings), str(run.settings.get("method"))
+    in_method = [path for path in own if path != "views" and is_reference(method)]
+    flags = [f" --set {path}=FILE.py:{part['code']}" for path, part in own.items() if path not in in_method]
+    return (f" --method {quote(method)}" if in_method else "") + "".join(flags)
 
 
 def _adapting(run: Run, folder: str) -> Step:
@@ -215,9 +223,11 @@ def is_labelled(run: Run) -> bool:
 
 
 def method_name(run: Run) -> str:
-    """Return the name of a run's method. If the settings restore what the name says it lacks, add that."""
+    """Return the name of a run's method. Add a user's own parts, or what the name wrongly says it lacks."""
     name = str(run.summary.get("method") or run.settings.get("method") or "run")
     target, predictor = _part(run.settings, "target"), _part(run.settings, "predictor")
+    if own := own_parts(run.settings):
+        return f"{name}, with " + ", ".join(f"{part['code']} as {path}" for path, part in own.items())
     if name.endswith("-nosg") and target and target.get("stop_gradient", True):
         return f"{name}, but with stop-gradient"
     if name.endswith("-np") and predictor.get("kind", "identity") != "identity":

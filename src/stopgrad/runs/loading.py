@@ -48,8 +48,9 @@ Layer = Literal["h", "z"]
 class LoadedRun:
     """A run loaded from disk, ready to embed images: settings, facts of its data, networks with weights.
 
-    ``learner`` holds the encoder and the other networks of a training. A run of `adapt` has none. The data
-    settings name the places where the images and the table are now, as ``whereabouts`` has found them.
+    ``learner`` holds the encoder and the other networks of a training. A run of `adapt` has none, and a
+    user's own parts are left out. The data settings name the places where the images and the table are now,
+    as ``whereabouts`` has found them.
     ``network_of`` returns the `encoder`, the same one each time. A run has a ``stamp`` of its checkpoint if
     it was loaded ``lazily``.
     """
@@ -161,7 +162,9 @@ def load_run(
     if numbers == "fp16" and resolve_device(device) != "cuda":
         numbers = "fp32"
     if isinstance(settings, RunSettings):
-        learner = build_learner(settings, facts, module=module)
+        learner = build_learner(settings.without_own_parts(), facts, module=module)
+        if settings.own_parts:
+            weights = {key: weights[key] for key in weights.keys() & learner.state_dict().keys()}
         refuse_unused(module, learner.encoder.settings.name, path)
         restore_weights(learner, weights, path)
         fabric = fabric or make_fabric(device, "fp32" if numbers == "auto" else numbers)

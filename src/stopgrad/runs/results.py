@@ -9,6 +9,7 @@ import torch
 from torch import Tensor, nn
 
 from stopgrad._utils.files import link_if_equal, remove_leftovers, to_json, whole_file, write_text
+from stopgrad._utils.own_names import own_parts
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.batches import evaluation_batches
@@ -82,6 +83,7 @@ def write_summary(
     fit = settings.encoder.resize.fit if isinstance(settings, RunSettings) else settings.fit
     summary = {
         **RunSummary(method=settings.method, data=settings.data.name, seed=settings.seed),
+        **(RunSummary(own=own) if (own := own_parts(settings.model_dump(mode="json"))) else {}),
         **{name: nodes["z"][name] for name in ("std", "effective_rank", "alignment", "uniformity")},
         **figures,
         **outcome,

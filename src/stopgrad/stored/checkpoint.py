@@ -30,6 +30,7 @@ class Checkpoint(TypedDict, total=False):
     data: Required[list[Any]]
     learner: Required[dict[str, Tensor]]
     step: Required[int]
+    attributes: dict[str, dict[str, Any]]
     epoch_loss: float
     loss_sum: Tensor
     plateau: dict[str, Any]

@@ -43,8 +43,8 @@ class Format(NamedTuple):
         return found
 
 
-SETTINGS = Format("settings", 6)
-CHECKPOINT = Format("checkpoint", 6)
+SETTINGS = Format("settings", 7)
+CHECKPOINT = Format("checkpoint", 7)
 EXPORT = Format("export", 5)
 SUMMARY = Format("summary", 1)
 METRICS = Format("metrics", 1)

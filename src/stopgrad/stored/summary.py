@@ -4,6 +4,7 @@ Any entry may be missing in the file of an earlier release. Accuracies are in [0
 without labels. A number that is not finite is stored as null.
 """
 
+from collections.abc import Mapping
 from typing import Any, Literal, TypedDict
 
 Measures = dict[str, float | list[float]]
@@ -53,6 +54,7 @@ class RunSummary(Outcome, total=False):
 
     format: int
     method: str
+    own: Mapping[str, Mapping[str, Any]]  # the user's own code, by the path of its settings
     data: str
     seed: int
     # of the exported encoder

@@ -52,13 +52,13 @@ def check_compile(mode: Compile, device: str, accumulate: int) -> None:
 def is_recorded(settings: RunSettings, fabric: Fabric) -> bool:
     """Whether the steps are replayed as CUDA graphs, see `Recorded`.
 
-    "auto" leaves a user's own network alone, because its Python may do something else in each step.
-    Self-training does.
+    "auto" leaves a user's own network or parts alone, because their Python may do something else in each
+    step. Self-training does.
     """
     if fabric.device.type != "cuda" or fabric.world_size > 1 or settings.self_training is not None:
         return False
     if settings.compile == "auto":
-        return not settings.encoder.name.startswith(MODULE)
+        return not settings.encoder.name.startswith(MODULE) and not settings.own_parts
     return settings.compile in ("cuda-graphs", *RECORDING)
 
 

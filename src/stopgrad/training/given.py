@@ -5,9 +5,11 @@ from pathlib import Path
 from typing import Any
 
 from stopgrad.config.layers import section
+from stopgrad.config.own_code import check_passed
 from stopgrad.config.parse import merge, read_yaml
 from stopgrad.config.schema import OPTIONS, validate
 from stopgrad.errors import UsageError
+from stopgrad.methods.catalog import is_own
 from stopgrad.migrations.settings import ignores_given_weights
 from stopgrad.networks.timm_names import completed
 from stopgrad.runs.images import resumed_data
@@ -24,15 +26,20 @@ def given_settings(
     A resumed run thus keeps all its values, also if their defaults have changed since it began.
 
     Raises:
-        UsageError: if a file cannot be read, or the settings are those of `stopgrad adapt`.
+        UsageError: if a file cannot be read, if it names a user's code that ``changes`` lack, or if the
+            settings are those of `stopgrad adapt`.
     """
     written = {} if config is None else _of_training(read_yaml(Path(config)))
     given = _over(written, _of_training(changes))
+    check_passed(given, changes, f"--config {config}")
     if resumed is None or not (folder := RunFolder(resumed)).config.is_file():
         return given
     stored = validate(_of_training(present_settings(folder))).model_dump(mode="json")
     if config is not None:  # the file does not have the changes of a rescue
         stored = read_rescues(folder)[1] or stored
+    check_passed(stored, changes, f"--resume: {resumed}")
+    if is_own(stored["method"]) and is_own(str(given.get("method"))):  # its file may have another name now
+        given["method"] = stored["method"]
     given = _over(stored, given)
     if isinstance(given["data"], Mapping):
         given["data"] = resumed_data(stored["data"], given["data"])

@@ -7,6 +7,7 @@ from dataclasses import asdict, dataclass
 from typing import Any
 
 from stopgrad._utils.files import to_json, write_text
+from stopgrad._utils.own_names import own_parts
 from stopgrad.config.schema import RunSettings, apply_changes, validate
 from stopgrad.diagnostics.diagnosis import Diagnosis, Fix
 from stopgrad.diagnostics.remedies import changes_of
@@ -42,10 +43,13 @@ class Rescue:
 
 
 def first_fix(diagnosis: Diagnosis, settings: RunSettings) -> tuple[Fix, dict[str, Any]] | None:
-    """Return the first remedy of a diagnosis that changes these settings and fits them, with the change."""
+    """Return the first remedy of a diagnosis that changes these settings and fits them, with the change.
+
+    A user's own parts are never replaced.
+    """
     plain = settings.model_dump(mode="json")
     for fix in diagnosis.fixes:
-        if change := changes_of(fix, plain):
+        if (change := changes_of(fix, plain)) and not change.keys() & own_parts(plain).keys():
             with suppress(UsageError):  # these settings do not go together
                 apply_changes(settings, change)
                 return fix, change

@@ -117,6 +117,8 @@ def introduce(session: Session, step: int) -> None:
         f"{weights:,}", session.fabric.device, session.settings.precision, session.fabric.world_size,
         torch.__version__,
     )  # fmt: skip
+    for path, part in session.settings.own_parts.items():
+        log.info("%s: your own %s, source %s", path, part, part.sha256)
     if session.start is not None:
         log.info("%s", session.start.says)
     for skipped in session.dataset.skipped:

@@ -19,6 +19,7 @@ from torch.nn.modules.batchnorm import _BatchNorm
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.workers.parallel import own_processors
 from stopgrad.methods.method import Branch, Learner, Method, Nodes
+from stopgrad.methods.own import own_code
 from stopgrad.methods.target import Expectation
 from stopgrad.networks.encoders import CONVNETS, is_small
 from stopgrad.runs.fabric import Fabric
@@ -141,13 +142,17 @@ class SideBySide:
 def _twin(learner: Learner) -> Learner:
     """Copy a learner: weights and buffers are shared, except the buffers of batch normalisation."""
     kept = {id(buffer) for norm in _norms(learner) for buffer in norm.buffers()}
-    shared = [*learner.parameters(), *(b for b in learner.buffers() if id(b) not in kept)]
+    shared = [*learner.parameters(), *(b for b in learner.buffers() if id(b) not in kept), *own_code(learner)]
     return copy.deepcopy(learner, {id(x): x for x in shared})
 
 
 def _norms(module: nn.Module) -> list[_BatchNorm]:
-    """Return the batch normalisations that use batch statistics; those of a teacher do not."""
-    return [m for m in module.modules() if isinstance(m, _BatchNorm) and m.training]
+    """Return the batch normalisations that use batch statistics; those of a teacher do not.
+
+    A user's parts are left out, since they run outside the two threads.
+    """
+    networks = [network for network in module.children() if not own_code(network)]
+    return [m for network in networks for m in network.modules() if isinstance(m, _BatchNorm) and m.training]
 
 
 def _statistics(norms: list[_BatchNorm]) -> list[Tensor]:

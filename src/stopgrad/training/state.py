@@ -10,6 +10,7 @@ from torch import Tensor
 from stopgrad.diagnostics.spread import has_float64
 from stopgrad.evaluation.online_probe import OnlineProbe
 from stopgrad.methods.method import Learner
+from stopgrad.methods.own import attributes_of, restore_attributes
 from stopgrad.runs.fabric import FabricModule
 from stopgrad.stored.checkpoint import Checkpoint, restore_weights
 from stopgrad.training.length import Length
@@ -86,6 +87,7 @@ class TrainState:
             "length": self.length.state_dict(),
             "before": self.before,
             "learner": self.bare_learner.state_dict(),
+            "attributes": attributes_of(self.bare_learner),
             "optimizer": self.optimizer.state_dict(),
             "probe": None if probe is None else probe.state_dict(),
             "probe_optimizer": None if self.probe_optimizer is None else self.probe_optimizer.state_dict(),
@@ -102,6 +104,7 @@ class TrainState:
         self.plateau, self.length = Plateau(**content["plateau"]), Length(**content["length"])
         self.before = content["before"]
         restore_weights(self.bare_learner, content["learner"], "--resume")
+        restore_attributes(self.bare_learner, content.get("attributes", {}), self.device)
         if content["optimizer"] is not None:
             self.optimizer.load_state_dict(content["optimizer"])
         if self.probe_optimizer is not None and (probe := self.bare_probe) is not None:

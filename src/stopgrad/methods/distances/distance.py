@@ -10,7 +10,7 @@ from itertools import permutations
 from typing import ClassVar
 
 import torch
-from torch import Tensor
+from torch import Tensor, nn
 
 from stopgrad._utils.frozen import Frozen
 from stopgrad.diagnostics import Gradient
@@ -45,6 +45,10 @@ class Distance(Frozen, ABC):
         """
         return mean_over_pairs(lambda u, v: self(queries[u], keys[v]), len(queries))
 
+    def build(self, dim: int) -> "DistanceModule | None":
+        """Return what a training keeps for the distance, such as weights; None if it needs nothing."""
+        return None
+
     @abstractmethod
     def formula(self) -> str:
         """The formula of d(q, k) in one line."""
@@ -63,6 +67,18 @@ class Distance(Frozen, ABC):
             The parts, or None if the gradient has no such parts. Source: Zhang et al. 2022, section 3.
         """
         return None
+
+
+class DistanceModule(nn.Module, ABC):
+    """The state of a distance that changes during a training. It is saved with the weights."""
+
+    @property
+    @abstractmethod
+    def current(self) -> Distance:
+        """The distance of this step."""
+
+    def after_step(self) -> None:
+        """Go on to the next step."""
 
 
 class BatchLoss(Distance):

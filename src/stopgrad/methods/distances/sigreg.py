@@ -7,11 +7,11 @@ from typing import Any, ClassVar, Literal
 
 import torch
 from pydantic import Field
-from torch import Tensor, nn
+from torch import Tensor
 
 from stopgrad._utils.devices import send
 from stopgrad.diagnostics import unit
-from stopgrad.methods.distances.distance import BatchLoss
+from stopgrad.methods.distances.distance import BatchLoss, DistanceModule
 from stopgrad.methods.distances.pairwise import euclidean_across
 from stopgrad.methods.precision import at_least_float32, full_precision
 
@@ -71,6 +71,9 @@ class SigReg(BatchLoss):
             along = tested @ send(directions, tested.device, tested.dtype).T
             return (1 - weight) * from_mean + weight * self.epps_pulley(along).mean()
 
+    def build(self, dim: int) -> "Directions":
+        return Directions(self, dim)
+
     def draw(self, width: int) -> Tensor:
         """Return the directions (M, D), of length 1. They are the same on every device and rank."""
         return random_directions(self.seed, self.directions, width)
@@ -104,7 +107,7 @@ class _Drawn(SigReg):
         return drawn
 
 
-class Directions(nn.Module):
+class Directions(DistanceModule):
     """The directions of a training's current step. The number of finished steps is saved with the weights.
 
     They are drawn after each step, so that the loss itself needs nothing from the CPU.
@@ -116,10 +119,13 @@ class Directions(nn.Module):
         super().__init__()
         self.settings, self.count = settings, 0
         self.register_buffer("drawn", settings.draw(width), persistent=False)
-        self.distance: SigReg = _Drawn(**dict(settings), source=self)
+        self._drawn = _Drawn(**dict(settings), source=self)
 
-    def advance(self) -> None:
-        """Go on to the next step."""
+    @property
+    def current(self) -> SigReg:
+        return self._drawn
+
+    def after_step(self) -> None:
         self._draw_for(self.count + 1)
 
     def get_extra_state(self) -> Tensor:

@@ -2,20 +2,22 @@
 
 from typing import Annotated
 
-from pydantic import Field
+from pydantic import BeforeValidator, Field
 
 from stopgrad.methods.predictors.learned import Bias, Identity, Linear, Mlp, TanhFc, TwoFc
 from stopgrad.methods.predictors.optimal import Optimal
+from stopgrad.methods.predictors.own import OwnPredictor
 from stopgrad.methods.predictors.partitioned import Partitioned
 from stopgrad.methods.predictors.predictor import ClosedForm, Predictor
 from stopgrad.methods.predictors.spectral import DirectPred, Spectral
 
 PredictorSettings = Annotated[
-    Identity | Linear | Mlp | Bias | TwoFc | TanhFc | Spectral | Partitioned | Optimal,
+    Identity | Linear | Mlp | Bias | TwoFc | TanhFc | Spectral | Partitioned | Optimal | OwnPredictor,
     Field(discriminator="kind"),
+    BeforeValidator(OwnPredictor.accepted),
 ]
 
 __all__ = [
-    "Bias", "ClosedForm", "DirectPred", "Identity", "Linear", "Mlp", "Optimal", "Partitioned", "Predictor",
-    "PredictorSettings", "Spectral", "TanhFc", "TwoFc",
+    "Bias", "ClosedForm", "DirectPred", "Identity", "Linear", "Mlp", "Optimal", "OwnPredictor", "Partitioned",
+    "Predictor", "PredictorSettings", "Spectral", "TanhFc", "TwoFc",
 ]  # fmt: skip

@@ -1,0 +1,131 @@
+"""Turn the caller's method or parts into settings, and check that a run gets the code that it names.
+
+Only arguments come here, never the content of a file. So no file can make stopgrad import anything.
+"""
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from pydantic import ValidationError
+
+from stopgrad._utils.frozen import Frozen, named, refuse_subclasses
+from stopgrad._utils.own import Own, imported, is_code
+from stopgrad._utils.own_names import OWN, is_reference, own_parts
+from stopgrad.config.messages import describe, shortened
+from stopgrad.config.parse import merge
+from stopgrad.config.schema import OPTIONS
+from stopgrad.errors import UsageError
+from stopgrad.methods.catalog import CATALOG, is_own
+from stopgrad.methods.distances import OwnDistance
+from stopgrad.methods.method import Method
+from stopgrad.methods.own_target import OwnTarget
+from stopgrad.methods.predictors import OwnPredictor
+from stopgrad.methods.terms import Term, by_name
+
+OPEN: dict[str, type[Own]] = {"target": OwnTarget, "predictor": OwnPredictor, "distance": OwnDistance}
+"""The settings whose value may be the user's code, beside the terms."""
+
+
+def with_own_code(changes: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the caller's settings with plain values in place of a `Method`, code or ``file.py:name``.
+
+    What a `Method` says counts as the user's choice, below the other ``changes``. The recipe chooses the
+    options that it leaves unsaid, as it does for our methods.
+
+    Raises:
+        UsageError: if a file cannot be imported, or a part asks for arguments that it cannot get.
+    """
+    plain = dict(changes)
+    for name in OPEN.keys() & plain.keys():
+        plain[name] = _part(OPEN[name], plain[name], name)
+    if plain.get("terms") is not None:
+        plain["terms"] = _terms(plain["terms"])
+    method = plain.get("method")
+    if isinstance(method, Frozen) or is_reference(method):
+        plain = merge(_of_method(plain.pop("method")), plain)
+    return plain
+
+
+def check_passed(settings: Mapping[str, Any], changes: Mapping[str, Any], source: str) -> None:
+    """Check that the caller's ``changes`` have all code that the ``settings`` of a run or a file name.
+
+    Raises:
+        UsageError: if a part is missing or has other code. The message begins with ``source``.
+    """
+    passed, method = own_parts(changes), str(settings.get("method"))
+    for path, part in own_parts(settings).items():
+        what = f"{source} has your own {part.get('code')} as {path}"
+        if path not in passed:
+            how = f"add --method {method}" if is_own(method) and method != OWN else "give it again"
+            raise UsageError(f"{what}, and no file of a run holds code; {how}")
+        if passed[path].get("sha256") != part.get("sha256"):
+            raise UsageError(
+                f"{what}, whose code has changed ({part.get('sha256')} then, {passed[path].get('sha256')} "
+                "now); undo the change, or start a new run"
+            )
+
+
+def method_in(reference: str) -> Method:
+    """Import the method that ``file.py:name`` or ``package.module:name`` stands for."""
+    return _checked(imported(reference, "method"), f"method {reference}")
+
+
+def _checked(method: object, source: str) -> Method:
+    if not isinstance(method, Method):
+        raise UsageError(f"{source}: must be an sg.Method, got {shortened(method)}")
+    refuse_subclasses(method, "method")
+    return method
+
+
+def _of_method(given: Any) -> dict[str, Any]:
+    method = method_in(given) if isinstance(given, str) else given
+    if ours := [entry.name for entry in CATALOG.values() if entry.method is method]:
+        return {"method": ours[0]}
+    method = _checked(method, "method")
+    names = (*OPTIONS, *sorted(method.model_fields_set - set(OPTIONS)))
+    said = {name: _said(value) for name in names if (value := getattr(method, name)) is not None}
+    return {"method": Path(given).name if isinstance(given, str) else OWN, **said}
+
+
+def _said(value: Any) -> Any:
+    """Return those settings of a part that its author has chosen."""
+    if isinstance(value, Own):  # the defaults of its options are part of its code
+        chosen = {name: one for name, one in value.options.items() if one != value.defaults.get(name, ...)}
+        return {**value.announced().model_dump(include={"kind", "code", "sha256"}), **chosen}
+    if isinstance(value, Frozen):
+        return value.model_dump(include={"kind"}) | value.model_dump(exclude_unset=True)
+    if isinstance(value, tuple):
+        return [_said(inner) for inner in value]
+    return {name: _said(inner) for name, inner in value.items()} if isinstance(value, dict) else value
+
+
+def _part(kind: type[Own], value: Any, path: str) -> Any:
+    """Return the settings of a part if it is code or names a file, and else the value as it is."""
+    options: dict[str, Any] = {}
+    if isinstance(chosen := named(value), Mapping):
+        if "sha256" in chosen and "passed" not in chosen:
+            raise UsageError(f"{path}.sha256: is computed from your code, and cannot be set")
+        if is_reference(chosen.get("kind")):
+            options = {name: one for name, one in chosen.items() if name != "kind"}
+            value = imported(chosen["kind"], path)
+    if not (is_code(value) or isinstance(value, Own) or (isinstance(value, Mapping) and "passed" in value)):
+        return {**_said(value), **options} if options and isinstance(value, Frozen) else value
+    try:
+        return {**_said(kind.model_validate(kind.accepted(value))), **options}
+    except ValidationError as error:
+        raise UsageError(f"{path}: {describe(error, kind)}") from None
+
+
+def _terms(terms: Any) -> Any:
+    if not isinstance(terms, Mapping):
+        listed = [terms] if isinstance(terms, str) else terms
+        if isinstance(listed, list | tuple):
+            listed = [imported(term, "terms") if is_reference(term) else term for term in listed]
+        try:
+            terms = by_name(listed) or {}
+        except ValueError as error:
+            raise UsageError(f"terms: {error}") from None
+    if not isinstance(terms, Mapping):
+        return terms
+    return {name: _part(Term, term, f"terms.{name}") for name, term in terms.items()}
