@@ -77,6 +77,7 @@ nav:
   - Data:
       - guides/data.md
       - guides/scientific_images.md
+      - guides/objects.md
       - guides/buckets.md
   - Vectors:
       - guides/adapt.md
@@ -108,6 +109,7 @@ nav:
           - reference/images.md
           - reference/images_in_python.md
           - reference/scenes.md
+          - reference/objects.md
           - reference/labels.md
           - reference/labelling_tools.md
       - Adapting and training:

@@ -5,7 +5,7 @@ from typing import Annotated, Literal
 
 import typer
 
-from stopgrad.cli.options import Batch, Data, DataDir, Ignore, Labels, Tile, with_assignments
+from stopgrad.cli.options import Batch, Data, DataDir, Ignore, Labels, Objects, Tile, with_assignments
 from stopgrad.cli.output import Json, Quiet, at_work, show
 from stopgrad.cli.paths import check_paths
 from stopgrad.cli.summary import summary_lines
@@ -62,6 +62,7 @@ def adapt(
         bool, typer.Option("--fast", help="Make a much cheaper encoder, which is somewhat less accurate.")
     ] = False,
     tile: Tile = None,
+    objects: Objects = None,
     batch: Batch = None,
 ) -> None:
     """Make an encoder for your images in minutes, without labels.
@@ -70,6 +71,7 @@ def adapt(
     """
     changes = flags.settings_of(
         {"data": data, "data_dir": data_dir, "labels": labels, "tile": tile, "seed": seed, "device": device}
+        | {"objects": objects}
     )
     changes |= {name: value for name, value in (("fit", fit), ("fast", fast)) if value}
     check_paths(data=None if data_dir or resume else data)

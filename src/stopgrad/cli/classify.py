@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 
 from stopgrad.cli.classified import lines_of
-from stopgrad.cli.options import Batch, DataSets, Device, Folder, Run, Tile, Without, with_sets
+from stopgrad.cli.options import Batch, DataSets, Device, Folder, Objects, Run, Tile, Without, with_sets
 from stopgrad.cli.output import Json, Quiet, at_work, remarks, show
 from stopgrad.cli.paths import check_paths
 from stopgrad.errors import UsageError
@@ -41,6 +41,7 @@ def classify(
     sets: DataSets = None,
     as_json: Json = False,
     tile: Tile = None,
+    objects: Objects = None,
     quiet: Quiet = False,
     counts: Annotated[
         Path | None,
@@ -75,7 +76,7 @@ def classify(
     with at_work(quiet, only="classifying.classify"):
         from stopgrad.jobs.classifying.classify import classify as job
 
-        images = with_sets(data, sets, tile)
+        images = with_sets(data, sets, tile, objects)
         result = job(
             run, out, images, labels=labels, classifier=classifier, onnx=onnx, counts=counts, device=device,
             exact=exact, batch=batch, align=align, without=without or (), report=report, folders=folders,

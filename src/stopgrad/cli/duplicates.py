@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from stopgrad.cli.options import DataSets, Device, Folder, Run, Tile, with_sets
+from stopgrad.cli.options import DataSets, Device, Folder, Objects, Run, Tile, with_sets
 from stopgrad.cli.output import Json, Quiet, at_work, remarks, show
 from stopgrad.cli.paths import check_paths
 
@@ -26,6 +26,7 @@ def duplicates(
     sets: DataSets = None,
     as_json: Json = False,
     tile: Tile = None,
+    objects: Objects = None,
     quiet: Quiet = False,
 ) -> None:
     """List the images that are copies of each other. No image is changed."""
@@ -33,7 +34,7 @@ def duplicates(
     with at_work(quiet, only="duplicates.duplicates"):
         from stopgrad.jobs.duplicates.duplicates import duplicates as job
 
-        result = job(run, with_sets(data, sets, tile), out=out, device=device)
+        result = job(run, with_sets(data, sets, tile, objects), out=out, device=device)
     groups = result["groups"]
     across = sum(group["across_splits"] for group in groups)
     lines = [

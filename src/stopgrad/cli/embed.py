@@ -5,7 +5,7 @@ from typing import Annotated, Literal
 
 import typer
 
-from stopgrad.cli.options import Data, DataDir, DataSets, Device, Labels, Run, Tile, with_sets
+from stopgrad.cli.options import Data, DataDir, DataSets, Device, Labels, Objects, Run, Tile, with_sets
 from stopgrad.cli.output import Json, Quiet, at_work, remarks, show
 from stopgrad.cli.paths import check_paths
 
@@ -51,6 +51,7 @@ def embed(
         bool, typer.Option("--thumbnails", help="Add small pictures to a .parquet file, for embedding-atlas.")
     ] = False,
     tile: Tile = None,
+    objects: Objects = None,
     quiet: Quiet = False,
 ) -> None:
     """Write the vectors of images to a file. Run it again to continue or to update the file."""
@@ -59,7 +60,7 @@ def embed(
         result = jobs.embed(
             run,
             out,
-            with_sets(data, sets, tile),
+            with_sets(data, sets, tile, objects),
             data_dir,
             labels=labels,
             part=part,

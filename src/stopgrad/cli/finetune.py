@@ -5,10 +5,11 @@ from typing import Annotated
 
 import typer
 
-from stopgrad.cli.options import Device, Ignore, Labels, Stages, with_assignments
+from stopgrad.cli.options import Device, Ignore, Labels, Objects, Stages, with_assignments
 from stopgrad.cli.output import Json, Quiet, at_work, show
 from stopgrad.cli.paths import check_paths
 from stopgrad.cli.summary import summary_lines
+from stopgrad.config import flags
 
 app = typer.Typer()
 
@@ -40,6 +41,7 @@ def finetune(
         str | None,
         typer.Option(help="Pretrained weights: hf:OWNER/NAME, pretrained, a run, or a file or folder."),
     ] = None,
+    objects: Objects = None,
     stages: Stages = None,
     ignore: Ignore = None,
     seed: Annotated[
@@ -63,8 +65,8 @@ def finetune(
         from stopgrad.config.schema import RunSettings
 
         changes = with_assignments(named, sets, [*RunSettings.model_fields, *named])
-        place = {} if data is None else {"data": {"name": data}}
-        images = merge(place, changes).get("data") if "data" in changes else data
+        place = flags.settings_of({"data": data, "objects": objects})
+        images = merge(place, changes).get("data") if "data" in changes or objects else data
         changes.pop("data", None)
         summary = jobs.finetune(
             run, labels, out, images, data_labels=data_labels, time=time, model=model, weights=weights,

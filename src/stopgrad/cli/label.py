@@ -7,7 +7,7 @@ import typer
 
 from stopgrad._utils.paths import NO_RUN_NOR_IMAGES, must_exist
 from stopgrad.cli.classified import about_table
-from stopgrad.cli.options import PORT, DataSets, Device, Folder, Tile, Without, with_sets
+from stopgrad.cli.options import PORT, DataSets, Device, Folder, Objects, Tile, Without, with_sets
 from stopgrad.cli.output import Json, Quiet, at_work, remarks, show
 from stopgrad.cli.paths import check_paths
 from stopgrad.errors import UsageError
@@ -44,6 +44,7 @@ def label(
     sets: DataSets = None,
     as_json: Json = False,
     tile: Tile = None,
+    objects: Objects = None,
     quiet: Quiet = False,
     time: Annotated[
         str | None, typer.Option(help="Time limit, such as 90s, 20m or 2h. It applies to making the encoder.")
@@ -88,7 +89,7 @@ def label(
     """
     must_exist(run, NO_RUN_NOR_IMAGES)
     check_paths(data=data)
-    images = with_sets(data, sets, tile)
+    images = with_sets(data, sets, tile, objects)
     shared: dict[str, Any] = {"labels": labels, "device": device, "time": time, "weights": weights}
     shared |= {"classifier": classifier, "accuracy": accuracy}
     names_table = out is not None and out.suffix.lower() == ".csv"

@@ -32,6 +32,13 @@ Tile = Annotated[
         min=0, metavar="SIZE", help="Cut large scenes into tiles of SIZE pixels. A run keeps it; 0 cuts none."
     ),
 ]
+Objects = Annotated[
+    str | None,
+    typer.Option(
+        metavar="PATH",
+        help="Work on the objects in the images. Name their masks, boxes or points. A run keeps it.",
+    ),
+]
 Batch = Annotated[
     str | None,
     typer.Option(
@@ -66,11 +73,14 @@ Stages = Annotated[
 ]
 
 
-def with_sets(data: str | None, sets: list[str] | None, tile: int | None = None) -> Any:
+def with_sets(
+    data: str | None, sets: list[str] | None, tile: int | None = None, objects: str | None = None
+) -> Any:
     """Return the argument ``data`` of a job that takes no other settings."""
-    if not sets and tile is None:
+    if not sets and tile is None and objects is None:
         return data
-    return with_assignments(flags.settings_of({"data": data, "tile": tile}), sets, ["data"]).get("data")
+    named = flags.settings_of({"data": data, "tile": tile, "objects": objects})
+    return with_assignments(named, sets, ["data"]).get("data")
 
 
 def with_assignments(changes: dict[str, Any], sets: list[str] | None, known: list[str]) -> dict[str, Any]:

@@ -10,6 +10,7 @@ from stopgrad.cli.options import (
     DataDir,
     Ignore,
     Labels,
+    Objects,
     Stages,
     Tile,
     with_assignments,
@@ -112,6 +113,7 @@ def pretrain(
         typer.Option(help="How images become square. Default: crop, which keeps only the middle."),
     ] = None,
     tile: Tile = None,
+    objects: Objects = None,
     stages: Stages = None,
 ) -> None:
     """Train an encoder without labels. Then measure how good it is, and write a report."""

@@ -4,7 +4,7 @@ from typing import Annotated
 
 import typer
 
-from stopgrad.cli.options import Data, DataDir, DataSets, Device, Labels, Run, Tile, with_sets
+from stopgrad.cli.options import Data, DataDir, DataSets, Device, Labels, Objects, Run, Tile, with_sets
 from stopgrad.cli.output import Json, Quiet, at_work, percent, show, skipped_lines
 from stopgrad.cli.paths import check_paths
 
@@ -21,6 +21,7 @@ def probe(
     labels: Labels = None,
     sets: DataSets = None,
     tile: Tile = None,
+    objects: Objects = None,
     model: Annotated[
         str | None,
         typer.Option(help="Architecture of the network. For a checkpoint: timm/NAME, resnet18 or resnet50."),
@@ -40,7 +41,7 @@ def probe(
         from stopgrad.report.accuracies import ACCURACIES
         from stopgrad.report.cautions import cautions
 
-        images = with_sets(data, sets, tile)
+        images = with_sets(data, sets, tile, objects)
         result = jobs.probe(run, images, data_dir, device, labels=labels, model=model, image_size=image_size)
     lines = [
         f"{percent(result[key])}  {name}" for key, name in ACCURACIES.items() if result.get(key) is not None

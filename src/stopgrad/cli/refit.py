@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from stopgrad.cli.options import DataSets, Device, with_assignments
+from stopgrad.cli.options import DataSets, Device, Objects, with_assignments
 from stopgrad.cli.output import Json, Quiet, at_work, show
 from stopgrad.cli.paths import check_paths
 from stopgrad.cli.summary import summary_lines
@@ -25,6 +25,7 @@ def refit(
         ),
     ] = None,
     data: Annotated[str | None, typer.Option(help="The images to work on. Default: the run's.")] = None,
+    objects: Objects = None,
     sets: DataSets = None,
     device: Device = "auto",
     quiet: Quiet = False,
@@ -33,6 +34,8 @@ def refit(
     """Improve an adapted encoder with labels. It reuses the run's vectors."""
     check_paths(run, data)
     with at_work(quiet) as jobs:
-        images = with_assignments(flags.settings_of({"data": data}), sets, ["data"]).get("data")
+        images = with_assignments(flags.settings_of({"data": data, "objects": objects}), sets, ["data"]).get(
+            "data"
+        )
         summary = jobs.refit(run, labels=labels, out=out, data=images, device=device, quiet=quiet)
     show(summary, as_json, summary_lines(summary))

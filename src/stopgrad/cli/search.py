@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from stopgrad.cli.options import DataSets, Device, Folder, Run, Tile, with_sets
+from stopgrad.cli.options import DataSets, Device, Folder, Objects, Run, Tile, with_sets
 from stopgrad.cli.output import Json, Quiet, at_work, remarks, show
 from stopgrad.cli.paths import check_paths
 
@@ -24,6 +24,7 @@ def search(
     sets: DataSets = None,
     as_json: Json = False,
     tile: Tile = None,
+    objects: Objects = None,
     quiet: Quiet = False,
     exact: Annotated[
         bool, typer.Option("--exact", help="Use the full encoder for every image, also in a large folder.")
@@ -35,6 +36,8 @@ def search(
         from stopgrad.jobs.searching import search as job
 
         image = images if len(images) > 1 else images[0]
-        result = job(run, image, with_sets(data, sets, tile), count=count, device=device, exact=exact)
+        result = job(
+            run, image, with_sets(data, sets, tile, objects), count=count, device=device, exact=exact
+        )
     lines = [f"{match['similarity']:6.3f}  {match['id']}" for match in result["matches"]]
     show(result, as_json, lines + remarks(result))

@@ -14,6 +14,7 @@ PATHS = {
     "data_dir": "data.dir",
     "labels": "data.labels",
     "tile": "data.tile",
+    "objects": "data.objects",
     "download": "data.download",
     "method": "method",
     "model": "encoder.name",

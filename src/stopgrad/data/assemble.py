@@ -12,6 +12,7 @@ from stopgrad.data.decoding.choose_reading import FileContents, settle
 from stopgrad.data.files.caches.file_checks import Checks, Ints
 from stopgrad.data.files.caches.resized_images import Shrunk, limit
 from stopgrad.data.files.stores import Store
+from stopgrad.data.objects.store import Objects
 from stopgrad.data.parts import FilePart, Part, load_parts, loaded_side
 from stopgrad.data.settings import DataSettings, fit_of
 from stopgrad.data.skipped import Skipped, summarise
@@ -131,6 +132,8 @@ class Found:
         contents = settle(self.store, self.checks, np.concatenate(list(self.rows.values())), settings)
         if isinstance(self.store, Tiles) and self.store.pixel_size != settings.pixel_size:
             contents = replace(contents, decided={**contents.decided, "pixel_size": self.store.pixel_size})
+        if isinstance(self.store, Objects) and settings.window is None:
+            contents = replace(contents, decided={**contents.decided, "window": self.store.window})
         unfit = [Skipped(self.store.name(row), reason) for row, reason in sorted(contents.unfit.items())]
         fits = np.ones(len(self.store), bool)
         fits[list(contents.unfit)] = False
@@ -245,7 +248,7 @@ def _shape_in_memory(found: Found, rows: Ints, settings: DataSettings) -> tuple[
             height = width = side
     else:
         return None
-    memory = FIRST_MEMORY if settings.options.less_memory else TILES_MEMORY if settings.tile else MEMORY
+    memory = FIRST_MEMORY if settings.options.less_memory else TILES_MEMORY if settings.has_scenes else MEMORY
     return (height, width) if len(rows) * settings.count * height * width <= memory else None
 
 

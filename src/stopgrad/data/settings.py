@@ -18,7 +18,7 @@ from stopgrad.data.decoding.reading import Reading
 RULES = 6
 TABLE_RULES = 3
 """The first rules that know tables, layouts and groups."""
-FOR_FOLDERS = {"labels", "layout", "group", "batch", "exclude", "channel_files", "tile"}
+FOR_FOLDERS = {"labels", "layout", "group", "batch", "exclude", "channel_files", "tile", "objects"}
 NONE = "none"
 
 
@@ -123,6 +123,12 @@ class DataSettings(Reading):
     tile: int | None = Field(default=None, ge=8, le=8192)
     """Folders: cut each image into square tiles of this many pixels, and use these as the images. null or 0
     takes images whole."""
+    objects: str | None = None
+    """Folders: masks, boxes or points, as a file or a folder. The objects that they mark are then the images.
+    null or none takes images whole."""
+    window: int | None = Field(default=None, ge=8, le=8192)
+    """The side in pixels of the square around each object that the encoder sees. null chooses it by the size
+    of the objects."""
     empty_spread: float | None = Field(default=0.0, ge=0)
     """A tile is skipped as empty if in each band its values differ by at most this much, no-data aside. null
     keeps all tiles."""
@@ -154,12 +160,19 @@ class DataSettings(Reading):
     def _zero_is_none(cls, value: Any) -> Any:
         return None if value == 0 else value
 
+    @field_validator("objects", mode="before")
+    @classmethod
+    def _none_is_none(cls, value: Any) -> Any:
+        return (
+            None if value == NONE else str(value) if isinstance(value, Path) or type(value) is int else value
+        )
+
     @field_validator("labels", "image", "label", "group", "batch", "label_layer", mode="before")
     @classmethod
     def _as_text(cls, value: Any) -> Any:
         return str(value) if isinstance(value, Path) or type(value) is int else value
 
-    @field_validator("name", "dir", "labels")
+    @field_validator("name", "dir", "labels", "objects")
     @classmethod
     def _no_credentials(cls, value: Any) -> Any:
         refuse_credentials(value)
@@ -232,6 +245,11 @@ class DataSettings(Reading):
         return list(self.model_dump(include=FOR_FOLDERS, exclude_defaults=True))
 
     @property
+    def has_scenes(self) -> bool:
+        """Whether the images are tiles or objects, and so are regions of their files."""
+        return bool(self.tile or self.objects)
+
+    @property
     def rules_in_use(self) -> int:
         """``rules``, unless a setting needs later ones."""
         return max(self.rules, TABLE_RULES) if self.for_folders or self.held_out else self.rules
@@ -261,14 +279,16 @@ class DataSettings(Reading):
         return self.but(opened=self.opened.but(classes=frozenset(classes)))
 
     def is_cut_as(self, other: "DataSettings") -> bool:
-        """Whether both give the same tiles of a folder, or none."""
+        """Whether both give the same tiles of a folder, or its objects in any segmentation, or neither."""
         sizes = {self.pixel_size, other.pixel_size} - {None}
-        return self.tile == other.tile and not (self.tile and len(sizes) > 1)
+        is_same_kind = self.tile == other.tile and bool(self.objects) == bool(other.objects)
+        return is_same_kind and not (self.tile and len(sizes) > 1)
 
     def cut_as(self, other: "DataSettings") -> Self:
-        """Return these settings with the tiles of others."""
+        """Return these settings with the tiles or the windows of others."""
         return self.but(
             tile=other.tile,
+            window=other.window,
             empty_spread=other.empty_spread,
             most_nodata=other.most_nodata,
             most_glass=other.most_glass,

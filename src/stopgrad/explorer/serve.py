@@ -118,6 +118,7 @@ def label(
     device: str = "auto", as_json: bool = False, block: bool = True, quiet: bool = False,
     out: str | Path | None = None, time: str | float | None = None, weights: "Names" = None,
     model: "nn.Module | None" = None, classifier: str | Path | None = None, accuracy: float | None = None,
+    objects: str | Path | None = None,
 ) -> LabelServer | None:  # fmt: skip
     """Serve the page for labelling on this machine. Most images are embedded while you label.
 
@@ -127,6 +128,7 @@ def label(
     Args:
         run: a run folder, or a folder of images. A run is then adapted to these in the background.
         data: other images than the run's.
+        objects: masks, boxes or points, as for `adapt`; by default the run's.
         labels: the .csv file of the labels, which need not exist; by default one in the run folder.
         port: 0 chooses a free one.
         browser: whether to open the page in a browser, unless the notebook shows it.
@@ -152,6 +154,7 @@ def label(
             with phase("Starting", kept=False):
                 from stopgrad.classifiers.audit import Audit
                 from stopgrad.explorer.app import create_app
+                from stopgrad.jobs.inputs import with_objects
                 from stopgrad.jobs.labelling.commands import described, warnings
                 from stopgrad.label_page.device_lock import DEVICE
                 from stopgrad.label_page.opening import open_page
@@ -160,7 +163,7 @@ def label(
             with DEVICE.for_request():  # another page of this program may be at work
                 page = open_page(
                     run,
-                    data,
+                    with_objects(data, objects),
                     labels,
                     device,
                     adapting,

@@ -274,7 +274,7 @@ class Adapter(TransformerMixin, BaseEstimator):
             settings, found = all_images(loaded, data)
             if strict:
                 _refuse_skipped(found.skipped)  # most are known before the work
-                if folder_of(settings) and not settings.tile:
+                if folder_of(settings) and not settings.has_scenes:
                     warn_of_order("transform", found.part.ids)
                 # the other notes are about splits and labels
                 found = replace(found, notes=found.partition.reading_notes if found.partition else ())

@@ -30,6 +30,7 @@ def adapt(
     *,
     labels: Any = None,
     tile: int | None = None,
+    objects: str | Path | None = None,
     batch: str | int | None = None,
     time: str | float | None = None,
     weights: Names = None,
@@ -55,6 +56,7 @@ def adapt(
         labels: a table of file names and labels, and perhaps splits and groups. It may leave images out.
             Give a file, a DataFrame or a mapping; for images in Python also one label for each.
         tile: cut large scenes into tiles of this many pixels, and use these as the images.
+        objects: masks, boxes or points, as a file or a folder. The objects are then the images.
         batch: the column, or the level of subfolders from 1 on, that names labs or plates to compare.
         time: time limit for everything but downloads: "90s", "5m" or a number of seconds. Image sizes and the
             numbers of images and views are chosen to fit. A resumed run keeps them.

@@ -136,6 +136,7 @@ def _checked(file: Path, source: ImageSource) -> Path:
 def _check_reading(metadata: ModelMetadata, source: ImageSource) -> None:
     if (tile := metadata.cutting.get("tile", source.settings.tile)) != source.settings.tile:
         raise UsageError(f"the classifier needs --tile {tile or 0}")
+    metadata.check_objects(source)
     if bands := metadata.bands(source, False, []):
         raise UsageError(f"the classifier needs --set data.bands={','.join(map(str, bands))}")
 

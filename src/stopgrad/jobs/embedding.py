@@ -41,6 +41,7 @@ def embed(
     distributed: bool = False,
     thumbnails: bool = False,
     tile: int | None = None,
+    objects: str | Path | None = None,
 ) -> Embedding:
     """Compute the vectors of images, and write them to any ``out``, with their paths, labels and splits.
 
@@ -66,6 +67,7 @@ def embed(
         distributed: whether the processes of torchrun or srun share the work. All must then make this call.
         thumbnails: whether a .parquet file gets a small JPEG of each image, in the column ``image``.
         tile: cut the images into tiles of this size, or not at all with 0; by default as the run did.
+        objects: masks, boxes or points, as for `adapt`; by default the run's.
 
     Returns:
         A dictionary that has the attributes ``vectors`` (N, D) and ``ids``. Its entries are
@@ -84,7 +86,7 @@ def embed(
     shared = distributed and has_peers(device)
     if shared and out is None:
         raise UsageError("embed: processes that share the work need out, the file that they write")
-    data = with_labels(data, labels, quiet, dir=data_dir, tile=tile)
+    data = with_labels(data, labels, quiet, dir=data_dir, tile=tile, objects=objects)
     path, options = _output(out, thumbnails), Options(layer, precision, fast)
     with listed_once():
         fabric = connect(device, "fp32" if precision == "auto" else precision) if shared else None

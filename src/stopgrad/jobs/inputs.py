@@ -136,6 +136,11 @@ def with_labels(data: Data, labels: Any, quiet: bool = False, **settings: Any) -
     return {**opened, **data_changes(settings)} or None
 
 
+def with_objects(data: Data, objects: str | Path | None) -> Data:
+    """Return the images of a job, with its argument ``objects`` among their settings."""
+    return data if objects is None else data_changes(data) | {"objects": str(objects)}
+
+
 def data_changes(data: Data, **defaults: Any) -> dict[str, Any]:
     """Return the data settings that a user has given."""
     asked = {**defaults, **(data if is_settings(data) else {"name": data})}

@@ -8,6 +8,8 @@ from typing import Any
 
 from stopgrad.classifiers.earlier import group_hashes
 from stopgrad.data.files.storage import file_digest
+from stopgrad.data.finding.data_names import folder_of
+from stopgrad.data.objects.store import Objects
 from stopgrad.data.tiles.store import Tiles
 from stopgrad.errors import UsageError
 from stopgrad.jobs.channels import are_misplaced, bands_for, in_use, listed, stored_channels
@@ -24,7 +26,7 @@ class ModelMetadata:
     Attributes:
         question: the heading of its labels; "" for subfolders.
         labels: their number.
-        cutting: the data settings ``tile`` and, with tiles, ``pixel_size``.
+        cutting: the data settings ``tile`` and, with scenes, ``pixel_size``. Objects add ``window``.
         channels: the names of the bands in use, if the files have any.
         aligned_from: for an aligned classifier, a hash of the model that it was made from.
         groups: the `group_hashes` of its labels.
@@ -49,6 +51,8 @@ class ModelMetadata:
         cutting: dict[str, Any] = {"tile": settings.tile}
         if isinstance(tiles := source.images.part.store, Tiles):
             cutting["pixel_size"] = tiles.pixel_size or 0
+        if isinstance(tiles, Objects):
+            cutting["window"] = tiles.window
         channels = [] if stored is None else list(in_use(stored, settings))
         groups = sorted(group_hashes(known.labels, known.group_names))
         labels = int(known.labels.known.sum())
@@ -71,9 +75,14 @@ class ModelMetadata:
             if name in data and (data[name] or None) != (value or None):
                 made_for = f"data.{name}={value}" if value else f"images without data.{name}"
                 notes.append(f"the classifier was made for {made_for}, and gets data.{name}={data[name]}")
-        if "tile" in data and not data["tile"]:
+        if "tile" in data and not data["tile"] and "window" not in self.cutting:
             return dict(data)
         return {name: value or 0 for name, value in self.cutting.items()} | dict(data)
+
+    def check_objects(self, source: ImageSource) -> None:
+        """Raise `UsageError` if it was made for objects and gets a folder of whole images."""
+        if "window" in self.cutting and folder_of(source.settings) and not source.settings.objects:
+            raise UsageError("the classifier was made for objects; name their masks or boxes with --objects")
 
     def bands(self, source: ImageSource, are_chosen: bool, notes: list[str]) -> list[int] | None:
         """Return other ``data.bands``, if the files need them and the user's have not been chosen.

@@ -43,6 +43,7 @@ def pretrain(
     *,
     labels: Any = None,
     tile: int | None = None,
+    objects: str | Path | None = None,
     model: str | nn.Module | None = None,
     weights: str | Path | None = None,
     stages: int | None = None,
@@ -80,6 +81,7 @@ def pretrain(
         out: run folder; by default a new one in ``runs/``, named after data, method and seed.
         labels: a table of labels, as for `adapt`. They are used for evaluation only.
         tile: the size of tiles, as for `adapt`.
+        objects: masks, boxes or points, as for `adapt`.
         model: the encoder: "resnet-s", "resnet-p", "resnet-w", "resnet-m", "resnet18", "resnet50",
             "convnet-s", "convnet-64", or "timm/NAME". The default, "auto", suits the images and the device.
             Or your own module from images (B, C, S, S) to vectors (B, D). A copy of it is trained.

@@ -50,6 +50,7 @@ def probe(
     device: str = "auto",
     *,
     labels: Any = None,
+    objects: str | Path | None = None,
     model: nn.Module | str | None = None,
     image_size: int | None = None,
 ) -> Accuracies:
@@ -68,7 +69,7 @@ def probe(
     Examples:
         >>> sg.probe("runs/first", "photos")["knn"]  # doctest: +SKIP
     """
-    data = with_labels(data, labels, dir=data_dir)
+    data = with_labels(data, labels, dir=data_dir, objects=objects)
     if isinstance(model, str):
         return _of_checkpoint(run, model, data, image_size, device)
     if image_size is not None:

@@ -10,7 +10,7 @@ from stopgrad.data.sources import (
     listed_once,
 )
 from stopgrad.jobs import new_runs
-from stopgrad.jobs.inputs import Data, Inputs, data_settings, job
+from stopgrad.jobs.inputs import Data, Inputs, data_settings, job, with_objects
 from stopgrad.labels.in_memory.arrays import LabelsLike
 from stopgrad.report.notebook import Summary
 from stopgrad.stored.run import RunFolder
@@ -25,6 +25,7 @@ def refit(
     *,
     device: str = "auto",
     quiet: bool = False,
+    objects: str | Path | None = None,
 ) -> dict[str, Any]:
     """Improve the head of an adapted run with labels, and write the result as a new run.
 
@@ -39,6 +40,7 @@ def refit(
         data: the folder of the images, or a mapping with fields of `DataSettings`; by default the run's.
         device: "auto", "cpu", "cuda" or "mps".
         quiet: whether to hide the progress.
+        objects: masks, boxes or points, as for `adapt`; by default the run's.
 
     Returns:
         The new summary. Its ``["adapted"]["refit"]`` has the cross-validated kNN accuracies ``with_labels``
@@ -53,7 +55,7 @@ def refit(
     local_output(out)
     refitting.check(old := RunFolder.existing(Path(run)), Path(out))
     with display(not quiet), listed_once():
-        inputs = Inputs.open(old.path, data, labels, device).with_labels_apart()
+        inputs = Inputs.open(old.path, with_objects(data, objects), labels, device).with_labels_apart()
         settings = data_settings(inputs.loaded, inputs.data)
         summary = refitting.run(inputs.loaded, settings, inputs.data, inputs.labels, Path(out))
         with phase("Writing the report"):

@@ -18,13 +18,13 @@ from stopgrad.data.decoding.reading import Reading
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.pictures import pixels_of
 from stopgrad.data.thumbnails import SMALL, small_jpegs, thumbnail
-from stopgrad.data.tiles.grid import parsed
+from stopgrad.data.tiles.grid import is_region
 from stopgrad.embedding.single import vector_of
 from stopgrad.errors import UsageError
 from stopgrad.jobs.channels import bands_like
 from stopgrad.jobs.images import EmbeddedImages, ImageSource
 from stopgrad.jobs.inference import inference_for
-from stopgrad.jobs.inputs import Data, Inputs, job
+from stopgrad.jobs.inputs import Data, Inputs, job, with_objects
 
 if TYPE_CHECKING:
     from PIL.Image import Image
@@ -70,7 +70,7 @@ def _figure(jpeg: bytes | None, title: str, name: str) -> str:
 def search(
     run: str | Path, image: "Picture | Sequence[Picture]", data: Data = None, *,
     count: int = 10, device: str = "auto", quiet: bool = False, exact: bool = False,
-    model: nn.Module | None = None,
+    model: nn.Module | None = None, objects: str | Path | None = None,
 ) -> Matches:  # fmt: skip
     """Find the images that are most similar to a picture, or to several examples.
 
@@ -85,6 +85,7 @@ def search(
         model: the module of a run that has trained your own, see `load_encoder`.
         exact: whether to compute the full vectors of all images. By default, a large folder gets cheap
             vectors, and only the candidates that these find get full ones.
+        objects: masks, boxes or points, as for `adapt`; by default the run's.
 
     Returns:
         Under ``matches``, each image's ``id`` and ``similarity``, the cosine of the centred vectors.
@@ -110,7 +111,9 @@ def search(
         raise UsageError("count: must be at least 1")
     with display(not quiet):
         source = ImageSource.find(
-            Inputs.open(run, data, device=device, model=model, exact=exact, lazily=True)
+            Inputs.open(
+                run, with_objects(data, objects), device=device, model=model, exact=exact, lazily=True
+            )
         )
         pictures = [_pixels(source, one) for one in examples]
         query = torch.stack([vector_of(source.loaded, pixels) for pixels in pictures])
@@ -133,7 +136,7 @@ def _pixels(source: ImageSource, image: Picture) -> Tensor:
     if folder_of(source.settings) is None and str(image) in (ids := source.images.part.ids):
         return source.images.part[ids.index(str(image))]
     below = (folder_of(source.settings) or Path()) / image
-    if source.settings.tile and parsed(name := Path(image).as_posix()):
+    if source.settings.has_scenes and is_region(name := Path(image).as_posix()):
         if name not in (ids := source.images.part.ids):
             raise UsageError(f"{name}: no such tile, or an empty one; the first is {ids[0]}")
         return source.images.part[ids.index(name)]

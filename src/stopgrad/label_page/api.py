@@ -150,7 +150,7 @@ class LabelPage:
             "file": str(work.record.path),
             "complete": work.is_complete,
             "bands": work.record.images.part.channels,
-            "tiled": bool(work.record.settings.tile),
+            "tiled": work.record.settings.has_scenes,
         }
         try:
             work.watch.check()

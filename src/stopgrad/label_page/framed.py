@@ -1,26 +1,40 @@
-"""The picture of a tile within its surroundings."""
+"""The picture of a tile or an object within its surroundings."""
 
 import io
 
-from PIL import Image, ImageDraw, ImageOps
+from PIL import Image, ImageChops, ImageDraw, ImageFilter, ImageOps
 from torch import Tensor
 
 from stopgrad.data.thumbnails import as_picture
 
 
-def framed(pixels: Tensor, box: tuple[int, int, int, int], side: int, stretch: bool) -> bytes:
+def framed(pixels: Tensor, box: tuple[int, int, int, int] | Tensor, side: int, stretch: bool) -> bytes:
     """Return a PNG of pixels (C, H, W), ``side`` long, with a frame around (left, top, right, bottom).
 
-    The frame lies outside the box, so it hides nothing of the tile. Its two colours show on any ground.
+    In place of that box, bool (H, W) gives the pixels of an object.
+    The frame lies outside, so it hides nothing of the tile. Its two colours show on any ground.
     """
     image = as_picture(pixels).convert("RGB")
     if stretch:
         image = ImageOps.autocontrast(image, cutoff=0.1)
     scale, line = side / max(image.size), max(1, side // 256)
     image = ImageOps.contain(image, (side, side), Image.Resampling.BICUBIC)
-    left, top, right, bottom = (round(edge * scale) for edge in box)
     for width, colour in ((2 * line, "black"), (line, "yellow")):
+        if isinstance(box, Tensor):
+            image.paste(colour, mask=_rim(box, image.size, width))
+            continue
+        left, top, right, bottom = (round(edge * scale) for edge in box)
         corners = (left - width, top - width, right - 1 + width, bottom - 1 + width)
         ImageDraw.Draw(image).rectangle(corners, outline=colour, width=width)
     image.save(stream := io.BytesIO(), "PNG", compress_level=1)
     return stream.getvalue()
+
+
+def _rim(inside: Tensor, size: tuple[int, int], width: int) -> Image.Image:
+    """Return the pixels around an object in a picture of this size. A point gets some room."""
+    mask = Image.fromarray(inside.numpy()).convert("L")
+    if inside.sum() == 1:
+        ImageDraw.Draw(mask).circle(inside.nonzero()[0].flip(0).tolist(), len(inside) // 8, 255)
+    mask = mask.resize(size, Image.Resampling.BILINEAR).point(lambda value: 255 * (value > 127))
+    grown = mask.filter(ImageFilter.BoxBlur(width)).point(lambda value: 255 * (value > 0))
+    return ImageChops.subtract(grown, mask)

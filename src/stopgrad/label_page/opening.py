@@ -43,6 +43,8 @@ def open_page(
     inputs, changes = with_newest_run(inputs, classifier), data_changes(inputs.data)
     if anchored and "name" in changes and Path(changes["name"]).is_dir():
         changes["name"] = Path(changes["name"]).absolute()
+    if anchored and changes.get("objects", NONE) != NONE:
+        changes["objects"] = Path(changes["objects"]).absolute()
     if anchored:
         inputs = inputs.with_run(inputs.run.absolute())
     return LabelPage(Labelling.open(inputs.with_data(changes), classifier))

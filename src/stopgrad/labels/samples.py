@@ -69,7 +69,7 @@ class Study:
     def divisions(self) -> dict[str, Names]:
         """Return the samples (N,) in each way that divides the images into two parts or more."""
         ways = {"subfolder": [folder or "." for folder in self._folders]}
-        if self.settings.tile:
+        if self.settings.has_scenes:
             ways["scene"] = self.files
         ways |= {**dict(self._named()), BATCH: self.batches}
         sizes = {way: len(set(names)) for way, names in ways.items()}

@@ -474,7 +474,7 @@ def _images(run: Run) -> str:
     if not name or ":" in name:
         return ""
     flags = [("--data", name), ("--data-dir", place), ("--labels", data.get("labels"))]
-    flags.append(("--tile", data.get("tile")))
+    flags += [("--tile", data.get("tile")), ("--objects", data.get("objects"))]
     if data.get("empty_spread", 0) != 0:
         flags.append(("--set", f"data.empty_spread={json.dumps(data['empty_spread'])}"))
     flags += [

@@ -50,6 +50,7 @@ class Content(NamedTuple):
     references: Sequence[str]
     bibtex: str
     colours: Mapping[str, str]
+    fields: Mapping[str, str] = {}
 
 
 def render(content: Content) -> str:
@@ -65,10 +66,21 @@ def render(content: Content) -> str:
         ),
         section("accuracy", "Accuracy", _accuracy(content)),
         section("classes", "Classes" if content.result["classes"] else "Images by value", _classes(content)),
+        *([section("fields", "Marked fields", _fields(content.fields))] if content.fields else []),
         section("methods", "Methods", _methods(content)),
     ]
     has_charts = any('class="plot"' in drawn for drawn in samples.values())
     return frame(escape(_title(content)), _header(content), sections, has_charts=has_charts)
+
+
+def _fields(pictures: Mapping[str, str]) -> str:
+    """Show some scenes with their objects, given the SVG of each by its name."""
+    shown = (
+        f'<p><img alt="{escape(name)}, with each object outlined" style="width: 100%; max-width: 900px" '
+        f'src="data:image/svg+xml;base64,{base64.b64encode(picture.encode()).decode()}"></p>'
+        for name, picture in pictures.items()
+    )
+    return note("These fields have the most objects of the rarest classes, or are random.") + "".join(shown)
 
 
 def noun_of(way: str) -> str:

@@ -1,6 +1,7 @@
 """The images of a run: store their splits, and follow these when the run is resumed or used."""
 
 import logging
+import os
 import shutil
 from collections.abc import Mapping
 from pathlib import Path
@@ -15,7 +16,7 @@ from stopgrad.data.decoding.formats.dicom import GROUP_TAGS
 from stopgrad.data.describe import describe, with_crop_notes
 from stopgrad.data.files.caches.space import tables_folder
 from stopgrad.data.files.storage import is_folder
-from stopgrad.data.finding.data_names import folder_of, is_own, moved
+from stopgrad.data.finding.data_names import folder_of, is_own, moved, moved_objects, path_of
 from stopgrad.data.settings import RULES
 from stopgrad.data.sources import Dataset, DataSettings, load_all
 from stopgrad.data.sources.in_memory import has_given_labels
@@ -95,6 +96,7 @@ def resumed_data(stored: Mapping[str, Any], given: Mapping[str, Any]) -> dict[st
     there = moved(with_changes(DataSettings(), stored), now)
     if there.name == now.name:
         now = now.but(dir=there.dir, labels=there.labels or now.labels)
+        now = now.but(objects=there.objects if now.objects == stored.get("objects") else now.objects)
     now = now.but(labels=as_first_stored(now.labels, stored.get("labels")))
     if (place := folder_of(now)) is not None and not is_folder(place):
         raise UsageError(f"--resume: no folder {place}; if the images have moved, add --data NEW_PLACE")
@@ -113,6 +115,17 @@ def without_columns(settings: DataSettings) -> DataSettings:
     """Return settings that name no column of a table."""
     named = settings.group_column is not None and settings.group not in GROUP_TAGS
     return settings.but(image=None, label=None, group=None if named else settings.group)
+
+
+def _objects_in(other: DataSettings, own: DataSettings) -> str:
+    """Return the objects of another folder. Masks beside it could be the run's own, with the same names."""
+    old, new, objects = folder_of(own), folder_of(other), os.path.realpath(str(own.objects))
+    is_inside = isinstance(old, Path) and Path(objects).is_relative_to(old)
+    if is_inside and isinstance(new, Path) and (place := moved_objects(objects, str(old), new)):
+        return place
+    raise UsageError(
+        f"the run is for objects; name those of {path_of(other) or new} with --objects, or add --objects none"
+    )
 
 
 def run_data(
@@ -146,5 +159,7 @@ def run_data(
         settings = settings.but(
             rules=RULES
         )  # a new table gets the present rules, if the pixels stay the same
+    if own.objects and not same and folder_of(settings) is not None and "objects" not in (changes or {}):
+        settings = settings.but(objects=settings.objects or _objects_in(settings, own))
     settings = with_changes(settings, changes or {})
     return settings.following(kept if same and settings.is_cut_as(own) else None)

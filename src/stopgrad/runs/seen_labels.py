@@ -21,12 +21,13 @@ from stopgrad.data.files.storage import place_of
 from stopgrad.data.files.stores import Files
 from stopgrad.data.finding.data_names import folder_of, is_own
 from stopgrad.data.in_memory.store import InMemory
+from stopgrad.data.objects.store import Objects
 from stopgrad.data.sources import ArrayPart, Dataset, DataSettings, Part
 from stopgrad.data.sources.in_memory import PYTHON
 from stopgrad.data.splits.holdout import TRAIN
 from stopgrad.data.splits.partition import Partition
 from stopgrad.data.splits.splits_file import Kept
-from stopgrad.data.tiles.grid import file_of, parsed
+from stopgrad.data.tiles.grid import file_of, parsed, parsed_object
 from stopgrad.data.usual_names import composed, counted
 from stopgrad.errors import UsageError
 from stopgrad.labels.tables.other_folders import may_be_copies
@@ -277,7 +278,8 @@ class _Search:
             {scene: size for scene, _, _, size in filter(None, map(parsed, names))}
             for names in (seen.checksums, self._names)
         )
-        return seen.tile != self._settings.tile or any(
+        had_objects = any(map(parsed_object, seen.checksums))
+        return (seen.tile, had_objects) != (self._settings.tile, bool(self._settings.objects)) or any(
             now.get(one, size) != size for one, size in then.items()
         )
 
@@ -288,6 +290,12 @@ class _Search:
             places.add(_place(self._loaded.settings.data))
             if folder_of(self._settings) is None:  # the name of a data set may hold its former path
                 places.add(self._stored_name)
+        if (
+            seen.data in places
+            and isinstance(self._store, Objects)
+            and any(map(parsed_object, seen.checksums))
+        ):
+            return np.isin(self._rows, self._store.overlapping(seen.checksums))  # in any segmentation
         if seen.data in places and self._is_cut_otherwise(seen):  # other tiles of the same pixels
             scenes = set(map(file_of, seen.checksums))
             return np.array([file_of(name) in scenes for name in self._names], bool)

@@ -20,7 +20,7 @@ from stopgrad._utils.paths import is_url
 from stopgrad._utils.progress import warn
 from stopgrad.config.parse import read_yaml
 from stopgrad.config.schema import StoredSettings
-from stopgrad.data.finding.data_names import folder_of, path_of, with_path
+from stopgrad.data.finding.data_names import folder_of, moved_objects, path_of, with_path
 from stopgrad.data.settings import NONE
 from stopgrad.data.sources import DataSettings
 from stopgrad.data.splits.splits_file import Kept
@@ -33,6 +33,7 @@ from stopgrad.stored.run import Run, RunFolder
 
 IMAGES, LABELS = "images", "labels"
 """The names of two links. All others are named by `_key`."""
+_PLACES = {"name", "dir", "labels", "objects"}
 
 
 @dataclass(frozen=True)
@@ -42,13 +43,14 @@ class Whereabouts:
     run: Path = Path()
     images: Trace | None = None
     table: Trace | None = None
+    objects: Path | None = None
 
     @classmethod
     def of(cls, folder: RunFolder, stored: DataSettings) -> "Whereabouts":
         """Look for what the data settings of a run name. What is missing is no error yet."""
         links = _read(folder)
         images = _find_images(folder, stored, links)
-        found = cls(folder.path, images)
+        found = cls(folder.path, images, objects=_find_objects(folder, stored, images, links or {}))
         if not _names_table(folder, stored):
             return found
         if links is None:
@@ -76,6 +78,8 @@ class Whereabouts:
             data = with_path(data, _spelled(str(path_of(stored)), self.images.place, keeps))
         if self.table is not None:
             data = data.but(labels=_spelled(str(stored.labels), self.table.place, keeps))
+        if self.objects is not None:
+            data = data.but(objects=_spelled(str(stored.objects), self.objects, keeps))
         return data
 
     def check_images(self) -> None:
@@ -222,7 +226,7 @@ def present_settings(folder: RunFolder, stored: Mapping[str, Any] | None = None)
     with suppress(KeyError, ValidationError):  # the caller names the wrong setting
         data = DataSettings.model_validate(settings["data"])
         found = replace(Whereabouts.of(folder, data), run=Path())
-        settings["data"] |= found.applied(data).model_dump(mode="json", include={"name", "dir", "labels"})
+        settings["data"] |= found.applied(data).model_dump(mode="json", include=_PLACES)
         if (
             data.labels not in (None, NONE)
             and folder.given_labels.is_file()
@@ -245,6 +249,8 @@ def keep_places(folder: RunFolder, data: DataSettings, settings: Mapping[str, An
     named = {_key(network["weights"]): network["weights"] for network in _with_weights(settings)}
     if (images := path_of(data)) is not None:
         named[IMAGES] = images
+    if data.objects:
+        named[_key(data.objects)] = data.objects
     if _names_table(folder, data):
         named[LABELS] = str(named_table(str(data.labels), folder_of(data) or Path()))
     links = {name: link for name, link in (_read(folder) or {}).items() if name not in (IMAGES, LABELS)}
@@ -311,6 +317,18 @@ def _find_images(folder: RunFolder, stored: DataSettings, links: dict[str, Link]
         return None
     is_users = folder_of(stored) is not None or (links is not None and folder.splits.is_file())
     return trace if trace.found or is_users else None  # a published data set may be downloaded again
+
+
+def _find_objects(
+    folder: RunFolder, stored: DataSettings, images: Trace | None, links: dict[str, Link]
+) -> Path | None:
+    """Return the masks or boxes of a run. A copy of its images uses those that were copied with them."""
+    if not stored.objects or (link := links.get(_key(stored.objects))) is None:
+        return None
+    then, now = links.get(IMAGES), real(images.place) if images is not None and images.found else None
+    if then and now and (place := moved_objects(link.whole, then.whole, now)):
+        return Path(place)
+    return other_place(folder, stored.objects) or native(link.whole)
 
 
 def _recogniser(folder: RunFolder, stored: DataSettings) -> Check:

@@ -2,6 +2,7 @@
 
 import glob
 import logging
+import os
 from contextlib import suppress
 from pathlib import Path
 
@@ -70,8 +71,18 @@ def moved(before: DataSettings, now: DataSettings) -> DataSettings:
     labels = before.labels and (now.labels or before.labels)
     if old and new and old != new and labels and labels == before.labels:
         labels = _moved_table(resolved(place_of(labels)), old, new) or labels
-    place = now.dir if now.name in DATASETS else None
-    return before.but(name=now.name, dir=place, labels=labels, opened=now.opened)
+    place, objects = now.dir if now.name in DATASETS else None, before.objects
+    if objects and isinstance(old, Path) and isinstance(new, Path) and old != new:
+        objects = moved_objects(os.path.realpath(objects), old, new) or objects
+    return before.but(name=now.name, dir=place, labels=labels, objects=objects, opened=now.opened)
+
+
+def moved_objects(objects: str, old: str | Path, new: Path) -> str | None:
+    """Return the objects that lie in or beside the images' ``new`` folder as they did at the ``old`` one."""
+    with suppress(ValueError):  # another drive
+        if os.path.exists(place := os.path.normpath(new / os.path.relpath(objects, old))):
+            return place
+    return None
 
 
 def _moved_table(table: Place, old: Place, new: Place) -> str | None:

@@ -4,21 +4,28 @@ import fnmatch
 import re
 from array import array
 from collections import defaultdict
+from dataclasses import replace
 from itertools import chain
+from pathlib import Path
 
 import numpy as np
 
 from stopgrad.data.assemble import Found
 from stopgrad.data.decoding.decode import ADDED_SUFFIXES, suffix_of
-from stopgrad.data.files.storage import place_of
+from stopgrad.data.files.caches.file_checks import Ints
+from stopgrad.data.files.storage import place_of, relative
 from stopgrad.data.files.stores import Store
 from stopgrad.data.finding._band_files import suggested_bands
 from stopgrad.data.finding.channel_sets import suggested_channels, with_joined_channels
 from stopgrad.data.finding.folder_index import FolderIndex, index_folder
+from stopgrad.data.objects.finding import find_objects
+from stopgrad.data.objects.formats.masks import OF_CELLPOSE
+from stopgrad.data.objects.pairing import Sources, find_sources
 from stopgrad.data.settings import DataSettings
 from stopgrad.data.skipped import Skipped
 from stopgrad.data.splits import legacy_rules
 from stopgrad.data.tiles.cutting import cut, suggested_tiles, with_large_scenes
+from stopgrad.data.tiles.store import Tiles
 from stopgrad.data.usual_names import composed, some
 from stopgrad.errors import UsageError
 from stopgrad.labels.batches import layout_beside_batches
@@ -33,7 +40,7 @@ from stopgrad.labels.folders.folder_tables import without_label_rasters
 
 Images = dict[Folder, dict[str, int]]
 """For each folder, the row of each of its images by name."""
-LEFT_AS_MASKS = "masks; they are read if data.layout is set"
+LEFT_AS_MASKS = "masks; they are read with --objects, or as images if data.layout is set"
 
 
 def find_folder(settings: DataSettings) -> Found:
@@ -48,21 +55,32 @@ def find_folder(settings: DataSettings) -> Found:
         return legacy_rules.read_folder(
             index_folder(place_of(settings.dir), settings.workers, every=True), settings.options
         )
+    if settings.tile and settings.objects:
+        raise UsageError("--tile and --objects: choose one; --tile 0 or --objects none turns off a run's")
     index = index_folder(place_of(settings.dir), settings.workers)
-    index = with_joined_channels(with_large_scenes(index) if settings.tile else index, settings)
+    index = with_joined_channels(with_large_scenes(index) if settings.has_scenes else index, settings)
     images, skipped, notes = _images(
         index, without_label_rasters(settings, settings.labels, index.store.root)
     )
+    sources = None
+    if settings.objects and images:
+        sources = find_sources(settings.objects, index.store, _rows(images).tolist())
+        index, images, skipped = _without_sources(sources, index, images, skipped)
     if settings.layout == "auto":
         layout = layout_beside_batches(images, settings.batch_level)
     else:
         layout = stated_layout(images, settings.layout)
     channel_notes = [] if settings.channel_files else suggested_channels(images)
-    rows = np.sort(np.fromiter((row for own in images.values() for row in own.values()), np.int64))
+    rows = _rows(images)
     members = {folder: array("q", images.pop(folder).values()) for folder in list(images)}  # frees the names
     store: Store
-    if settings.tile and len(rows):
-        tiles, checks, left_out = cut(index, rows, settings)
+    if settings.has_scenes and len(rows):
+        tiles: Tiles
+        if sources is None:
+            tiles, checks, left_out = cut(index, rows, settings)
+        else:
+            tiles, checks, left_out, said = find_objects(index, sources, settings)
+            notes += said
         grey = rows[index.checks.forms[rows, 0] == 1].tolist()
         notes += suggested_bands(tiles, grey) or channel_notes
         members = {
@@ -74,6 +92,29 @@ def find_folder(settings: DataSettings) -> Found:
         notes += [*channel_notes, *suggested_tiles(index, rows)]
     found = Found.unlabelled(store, checks, used, (*index.skipped, *skipped), (*notes, *layout.notes))
     return with_labels(found, ImageFolders(index, rows.tolist(), members, layout), settings)
+
+
+def _rows(images: Images) -> Ints:
+    return np.sort(np.fromiter((row for own in images.values() for row in own.values()), np.int64))
+
+
+def _without_sources(
+    sources: Sources, index: FolderIndex, images: Images, skipped: list[Skipped]
+) -> tuple[FolderIndex, Images, list[Skipped]]:
+    """Take the files of the objects out of the images, the tables, and what is reported as skipped."""
+    scenes, root = set(sources.scenes), index.store.root
+    kept = {one: {name: row for name, row in own.items() if row in scenes} for one, own in images.items()}
+    used = {relative(file, root) for file in sources.files} - {None}
+    used |= {f"*{Path(str(path)).suffix}" for path in used}
+    index = replace(
+        index,
+        tables=tuple(path for path in index.tables if path not in used),
+        skipped=tuple(
+            one for one in index.skipped if one.path not in used and not one.path.endswith(OF_CELLPOSE)
+        ),
+    )
+    skipped = [one for one in skipped if one.reason != LEFT_AS_MASKS]
+    return index, {folder: own for folder, own in kept.items() if own}, skipped
 
 
 def _images(index: FolderIndex, settings: DataSettings) -> tuple[Images, list[Skipped], list[str]]:

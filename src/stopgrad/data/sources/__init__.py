@@ -370,7 +370,7 @@ def _find(settings: DataSettings) -> tuple[DataSettings, LoadedData | Found]:
 def _is_plain_folder(settings: DataSettings) -> bool:
     """Whether the data depend only on a folder, which a command then need not look through again."""
     follows_more = settings.labels not in (None, NONE) or settings.opened.splits is not None
-    return settings.name == "folder" and not settings.tile and not follows_more
+    return settings.name == "folder" and not settings.has_scenes and not follows_more
 
 
 def _decided(found: LoadedData | Found, given: DataSettings) -> dict[str, Any]:

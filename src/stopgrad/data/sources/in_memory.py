@@ -156,7 +156,11 @@ def _table_of(given: Images, settings: Mapping[str, Any]) -> str | None:
         return None
     if not is_folder(root := place_of(settings.get("dir") or given.images)):
         return None
-    chosen = {key: settings[key] for key in ("exclude", "layout", "channel_files", "tile") if key in settings}
+    chosen = {
+        key: settings[key]
+        for key in ("exclude", "layout", "channel_files", "tile", "objects")
+        if key in settings
+    }
     with suppress(ValidationError):  # the caller says which setting is wrong
         found = find_folder(DataSettings(name="folder", dir=Path(str(root)), labels=NONE, **chosen))
         rows = np.sort(np.concatenate(list(found.rows.values())))

@@ -6,6 +6,7 @@ import numpy as np
 
 from stopgrad.data.assemble import Found
 from stopgrad.data.files.caches.file_checks import Ints
+from stopgrad.data.objects.store import Objects
 from stopgrad.data.settings import NONE, DataSettings
 from stopgrad.data.splits.partition import PARTS
 from stopgrad.data.tiles._ground import length_in_words
@@ -25,9 +26,10 @@ def with_scenes(found: Found, settings: DataSettings) -> Found:
     if not isinstance(tiles := found.store, Tiles):
         return found
     scenes = counted(len(np.unique(tiles.scene)), "scene")
-    ground = f" ({length_in_words(tiles.size * tiles.pixel_size)})" if tiles.pixel_size else ""
+    side, of = (tiles.window, "in windows of") if isinstance(tiles, Objects) else (tiles.size, "of")
+    ground = f" ({length_in_words(side * tiles.pixel_size)})" if tiles.pixel_size else ""
     grounds = {tiles.files.name(scene): one for scene, one in tiles.grounds.items()}
-    notes = [f"{counted(len(tiles), 'tile')} of {tiles.size} pixels{ground} from {scenes}"]
+    notes = [f"{counted(len(tiles), tiles.noun)} {of} {side} pixels{ground} from {scenes}"]
     notes += [*resolution_notes(grounds, tiles.pixel_size), *found.notes]
     group = np.full(len(tiles), -1) if found.group is None else found.group.copy()
     if settings.group == NONE or not len(free := np.flatnonzero(group < 0)):

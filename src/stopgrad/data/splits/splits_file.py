@@ -17,7 +17,7 @@ from stopgrad.data.files.storage import Place, in_bucket
 from stopgrad.data.files.stores import checksum_of
 from stopgrad.data.splits.holdout import TRAIN, UNUSED, Split, partition_of
 from stopgrad.data.splits.partition import SPLIT_NAMES, Partition, split_by_row
-from stopgrad.data.tiles.grid import parsed
+from stopgrad.data.tiles.grid import object_checksums, parsed, parsed_object
 from stopgrad.data.tiles.scan import digest_at
 from stopgrad.data.usual_names import composed, counted, some
 from stopgrad.errors import UsageError
@@ -176,7 +176,11 @@ def keep_splits(path: Path, partition: Partition | None, workers: int | None = N
 
 
 def checksum_of_id(root: Place, name: str, reading: Reading | None) -> int:
-    """Return the checksum of an image or a tile below a folder."""
+    """Return the checksum of an image, a tile or an object below a folder."""
+    if (place := parsed_object(name)) is not None:
+        return int(
+            object_checksums(np.array([checksum_of(root / place[0], reading)]), np.array([place[1]]))[0]
+        )
     if (tile := parsed(name)) is None:
         return checksum_of(root / name, reading)
     path = str(root / tile[0])

@@ -1,9 +1,10 @@
-"""A tile with the part of its scene around it, for the person who labels it."""
+"""A tile or an object with the part of its scene around it, for the person who labels it."""
 
 import torch
 from torch import Tensor
 
 from stopgrad.data.decoding.decode import read_image
+from stopgrad.data.objects.store import Objects
 from stopgrad.data.parts import FilePart, Part
 from stopgrad.data.tiles.scan import paths_of
 from stopgrad.data.tiles.scene import Scene, version_of
@@ -13,8 +14,10 @@ _NARROWEST, _WIDEST = 32, 1024
 """The margin is as wide as the tile, within these numbers of pixels."""
 
 
-def surroundings(part: Part, image: int) -> tuple[Tensor, tuple[int, int, int, int]] | None:
-    """Return uint8 (C, H, W), and the tile's left, top, right and bottom in it; None if it is no tile.
+def surroundings(part: Part, image: int) -> tuple[Tensor, tuple[int, int, int, int] | Tensor] | None:
+    """Return uint8 (C, H, W), and the tile's left, top, right and bottom in it; None for a whole image.
+
+    An object has its pixels, bool (H, W), in place of that box.
 
     Raises:
         UnreadableImage: if this part of the scene is damaged.
@@ -22,6 +25,10 @@ def surroundings(part: Part, image: int) -> tuple[Tensor, tuple[int, int, int, i
     if not isinstance(part, FilePart) or not isinstance(tiles := part.store, Tiles):
         return None
     row = part.row(image)
+    if isinstance(tiles, Objects):
+        side = tiles.side_of(row)
+        window, inside = tiles.around(row, side + 2 * min(side // 4, _WIDEST))
+        return torch.from_numpy(read_image(window, part.reading)), torch.from_numpy(inside)
     scene, x, y = int(tiles.scene[row]), int(tiles.x[row]), int(tiles.y[row])
     size, (height, width) = int(tiles.sizes[scene]), tiles.sides[scene].tolist()
     margin = min(max(size, _NARROWEST), _WIDEST)

@@ -80,7 +80,7 @@ def cut(index: FolderIndex, rows: Ints, settings: DataSettings) -> tuple[Tiles, 
         )
     tables = tables_among(files, index.checks, rows)
     skipped = [Skipped(files.name(row), reason) for row, reason in tables.items()]
-    grounds = _grounds(files, [row for row in rows.tolist() if row not in tables], skipped)
+    grounds = grounds_of(files, [row for row in rows.tolist() if row not in tables], skipped)
     if settings.pixel_size is None:
         settings = settings.but(pixel_size=usual_pixel_size(grounds.values()))
     sizes = {}
@@ -111,7 +111,7 @@ def cut(index: FolderIndex, rows: Ints, settings: DataSettings) -> tuple[Tiles, 
     return tiles, checks, skipped
 
 
-def _grounds(files: Files, rows: list[int], skipped: list[Skipped]) -> dict[int, Ground]:
+def grounds_of(files: Files, rows: list[int], skipped: list[Skipped]) -> dict[int, Ground]:
     """Return the ground of each file that is a scene, and add the others to ``skipped``."""
     grounds = {}
     for row in rows:

@@ -2,6 +2,7 @@
 
 import math
 from collections.abc import Sequence
+from dataclasses import replace
 from functools import partial
 from typing import IO
 
@@ -55,7 +56,23 @@ class Scene:
 
     def tile(self, x: int, y: int) -> Raster:
         """Return the tile with this corner. It is decoded on access."""
-        rows, columns = range(self.height)[y : y + self.size], range(self.width)[x : x + self.size]
+        return self._part(range(self.height)[y : y + self.size], range(self.width)[x : x + self.size])
+
+    def mirrored(self, x: int, y: int) -> Raster:
+        """Do `tile` for a corner anywhere. What lies beyond an edge is a mirror image of the scene."""
+        rows = range(max(y, 0), min(y + self.size, self.height))
+        columns = range(max(x, 0), min(x + self.size, self.width))
+        inside = self._part(rows, columns)
+        if len(rows) == len(columns) == self.size:
+            return inside
+        beyond = [(own.start - at, at + self.size - own.stop) for at, own in ((y, rows), (x, columns))]
+
+        def frame(number: int) -> Values:
+            return np.pad(inside.frame(number), [(0, 0), *beyond], "symmetric")
+
+        return replace(inside, height=self.size, width=self.size, frame=frame)
+
+    def _part(self, rows: range, columns: range) -> Raster:
         with decoding(self.paths[0]):
             channels = [
                 Raster(

@@ -49,7 +49,7 @@ class Tiles(Store):
         needs_order: whether reading tiles at random would decode the same scenes again and again.
     """
 
-    grows = True
+    grows, noun = True, "tile"
 
     def __init__(self, files: Files, scenes: Mapping[int, CutScene], settings: DataSettings) -> None:
         assert settings.tile is not None

@@ -113,7 +113,7 @@ class Classification:
         }
 
     def _about_figures(self) -> list[str]:
-        has_scenes = bool(self.embedded.source.settings.tile)
+        has_scenes = self.embedded.source.settings.has_scenes
         return [] if self.known is None else figure_notes(self.known, self.predictions, has_scenes)
 
     def _about_finetuning(self) -> list[str]:

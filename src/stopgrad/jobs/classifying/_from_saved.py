@@ -30,6 +30,7 @@ def from_saved(
     ):
         source = ImageSource.unlabelled(inputs.with_data(data))
     saved.check_encoder(file, source.loaded)
+    metadata.check_objects(source)
     check_batches(source, data)
     if bands := metadata.bands(source, "bands" in data, notes):
         source = ImageSource.unlabelled(inputs.with_data({**data, "bands": bands}))

@@ -15,6 +15,7 @@ import numpy as np
 from stopgrad._utils.extras import require
 from stopgrad.classifiers.labels import Ints
 from stopgrad.data.files.storage import Place, resolved, whole_output
+from stopgrad.data.objects.store import Objects
 from stopgrad.data.sources import Part
 from stopgrad.data.tiles._ground import LONGITUDE_LATITUDE, SOFTWARE, Ground, with_gdal
 from stopgrad.data.tiles.scan import paths_of
@@ -24,7 +25,7 @@ from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying.map_folder import MapFolder
 from stopgrad.jobs.tables import remove_result, replace_result
 from stopgrad.labels.shapes.class_rasters import CLASS_TAG
-from stopgrad.labels.shapes.vector_files import AS_WRITTEN, PREDICTED
+from stopgrad.labels.shapes.vector_files import AS_WRITTEN, qupath_class
 from stopgrad.report.colours import colours_of
 
 GEOJSON = ".geojson"
@@ -50,6 +51,11 @@ class _Scene:
 
 def check_layers(out: Place, part: Part) -> None:
     """Raise `UsageError` now if `write_layers` could not write the classes of these images."""
+    if isinstance(part.store, Objects):
+        raise UsageError(
+            f"--out {out}: end the name in .csv or .parquet; the classes of objects are then also written in "
+            "the format of --objects"
+        )
     if not isinstance(tiles := part.store, Tiles):
         raise UsageError(
             f"--out {out}: a map needs tiles; add --tile SIZE, or end the name in .csv or .parquet"
@@ -220,8 +226,5 @@ def _for_qupath(row: Mapping[str, Any], colours: Mapping[str, tuple[int, ...]]) 
         "metadata": {name: str(cell) for name, cell in filled.items() if name not in _MEASURED},
     }
     if colours:
-        names = [part.strip() for part in row["class"].split(":") if part.strip()]
-        named = {"name": names[0]} if len(names) == 1 else {"names": names}
-        properties["classification"] = {**named, "color": colours[row["class"]]}
-        properties["name"] = PREDICTED.format(": ".join(names))
+        properties |= qupath_class(row["class"], color=colours[row["class"]])
     return properties

@@ -9,9 +9,11 @@ from stopgrad._utils.extras import require
 from stopgrad._utils.paths import local_output
 from stopgrad._utils.progress import phase
 from stopgrad.data.files.storage import Place, check_writable, place_of, resolved
+from stopgrad.data.objects.store import Objects
 from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying._classification import Classification
 from stopgrad.jobs.classifying._geo_files import check_layers, write_layers
+from stopgrad.jobs.classifying._object_files import check_objects, write_objects
 from stopgrad.jobs.classifying._onnx import export_onnx
 from stopgrad.jobs.classifying._own_tables import CLASSES, OwnTables
 from stopgrad.jobs.classifying._report import report_of
@@ -92,8 +94,10 @@ class OutputFiles:
             return
         if self.out.suffix.lower() in LAYERS:
             check_layers(self.out, source.images.part)
-        if source.settings.tile:
+        if source.settings.has_scenes:
             MapFolder(self.out).check()
+        if isinstance(objects := source.images.part.store, Objects):
+            check_objects(self.out, objects)
 
     def as_a_set(self) -> AbstractContextManager[None]:
         """Return a context in which the outputs are written. Earlier ones are marked until all are new."""
@@ -114,6 +118,7 @@ class OutputFiles:
         if self.out is None:
             return None, None
         written = _write_table(result, self.out)
+        result.notes += write_objects(self.out, result.embedded.part, result.table, result.colours)
         return str(written), _draw_maps(result, MapFolder(self.out))
 
     def write_folders(self, result: Classification) -> str | None:

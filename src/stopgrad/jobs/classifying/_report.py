@@ -12,10 +12,12 @@ from stopgrad._utils.order import natural
 from stopgrad.classifiers.labels import AUDITED, CHOSEN, CONFIRMED, DIRECTED, GIVEN, RANDOM, Ints, lots_of
 from stopgrad.classifiers.trust import is_untested, untested_note
 from stopgrad.data.finding.data_names import path_of
+from stopgrad.data.objects.store import Objects
 from stopgrad.data.sources.in_memory import PYTHON
 from stopgrad.data.thumbnails import small_jpegs
 from stopgrad.data.usual_names import counted
 from stopgrad.jobs.classifying._classification import Classification
+from stopgrad.jobs.classifying.class_maps import draw_scenes
 from stopgrad.jobs.counts import WAYS
 from stopgrad.jobs.provenance import Provenance, last_name
 from stopgrad.methods.citations import Citations, reference
@@ -27,6 +29,8 @@ PICTURES, IN_A_ROW, RANGES = 900, 8, 6
 """Most pictures in all and in a row, and the number of sheets of a regression."""
 LARGE, SMALL, MOST_LARGE = 128, 72, 300
 """Sides of the pictures in pixels. They are large if there are few."""
+FIELDS = 4
+"""Most scenes that are shown with their objects."""
 HOW_ASKED = {
     GIVEN: "given beforehand",
     CHOSEN: "chosen by the program",
@@ -52,8 +56,33 @@ def report_of(result: Classification) -> str:
     sheets = sorted(_sheets(result), key=lambda sheet: sheet.title in entries["without"])
     references = sorted(map(reference, cited))
     return render(
-        Content(name, entries, sheets, samples, caveats, methods, references, cited.bibtex, result.colours)
+        Content(
+            name,
+            entries,
+            sheets,
+            samples,
+            caveats,
+            methods,
+            references,
+            cited.bibtex,
+            result.colours,
+            _fields(result),
+        )
     )
+
+
+def _fields(result: Classification) -> dict[str, str]:
+    """Return the SVG of a few scenes with objects: those richest in the rarest classes, and random ones."""
+    table, classes = result.table, result.predictions.model.classes
+    if not isinstance(result.embedded.part.store, Objects):
+        return {}
+    files = sorted(set(table["file"]))
+    shuffled = [files[at] for at in np.argsort(lots_of(files))]
+    pairs = Counter(zip(table.get("class", ()), table["file"], strict=False))
+    rarest = [name for name, _ in Counter(table.get("class", ())).most_common()[::-1][: FIELDS - 1]]
+    richest = (max(shuffled, key=lambda file: pairs[name, file]) for name in rarest)
+    shown = list(dict.fromkeys([*richest, *shuffled]))[:FIELDS]
+    return dict(draw_scenes(result.embedded, table["class" if classes else "value"], result.colours, shown))
 
 
 def _samples(result: Classification) -> dict[str, dict[str, list[float]]]:
@@ -131,6 +160,8 @@ def _methods(result: Classification, entries: Mapping[str, Any], way: str, cited
     libraries = f"Python {platform.python_version()}, PyTorch {version('torch')}, timm {version('timm')}"
     tile, verb = source.settings.tile, "classified" if model.classes else "given a predicted value"
     what = f"{counted(entries['images'], 'tile')} of {tile} pixels" if tile else counted(entries["images"])
+    if isinstance(objects := source.images.part.store, Objects):
+        what = f"{counted(entries['images'], 'object')}, each in a window of {objects.window} pixels,"
     yield f"In all, {what} were {verb} with stopgrad {VERSION} ({libraries})."
     yield Provenance(cited).describe(source.loaded.folder.path)
     if (made_by := Run(source.loaded.folder.path).summary.get("stopgrad", VERSION)) != VERSION:

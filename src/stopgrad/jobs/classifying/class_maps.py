@@ -1,4 +1,4 @@
-"""Draw each scene beside the classes, or the values, of its tiles.
+"""Draw each scene beside the classes, or the values, of its tiles, or with those of its objects.
 
 The pictures are SVG. So names in any script stay text, and no later command takes a picture for a scene.
 """
@@ -8,7 +8,7 @@ import hashlib
 import io
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from html import escape
 from pathlib import Path
 from typing import Any
@@ -19,11 +19,14 @@ from PIL import Image
 
 from stopgrad._utils.files import whole_file
 from stopgrad.classifiers.labels import Ints
+from stopgrad.data.objects.store import Objects
 from stopgrad.data.sources import Part
 from stopgrad.data.thumbnails import as_picture
 from stopgrad.data.tiles.grid import own_start
 from stopgrad.data.tiles.store import Tiles
+from stopgrad.data.usual_names import counted
 from stopgrad.data.workers.parallel import in_parallel
+from stopgrad.jobs.classifying._marked_fields import field_jpeg, object_paths
 from stopgrad.jobs.images import EmbeddedImages
 
 SIDE = 640
@@ -40,9 +43,10 @@ Legend = list[tuple[str, str]]
 
 
 def draw_scenes(
-    embedded: EmbeddedImages, predictions: Sequence[Any], colours: Mapping[str, str]
-) -> Iterator[tuple[str, str]]:
-    """Yield the path of each scene, if there are any, with its picture.
+    embedded: EmbeddedImages, predictions: Sequence[Any], colours: Mapping[str, str],
+    only: Collection[str] | None = None,
+) -> Iterator[tuple[str, str]]:  # fmt: skip
+    """Yield the path of each scene, or of ``only`` some, with its picture. Whole images have none.
 
     ``predictions`` has each tile's class, or its value if there are no classes with ``colours``.
     """
@@ -52,13 +56,25 @@ def draw_scenes(
     legend, kinds = _by_class(predictions, colours) if colours else _by_value(np.array(predictions, float))
     rows = np.fromiter(map(part.row, range(len(part))), np.int64)
     overviews = embedded.source.loaded.folder.vectors / "scenes"
-    for own in np.split(np.arange(len(rows)), np.flatnonzero(np.diff(tiles.scene[rows])) + 1):
-        scene = int(tiles.scene[rows[own[0]]])
-        if tiles.sides[scene].max() <= tiles.sizes[scene]:  # an ordinary image
+    for scene, own in by_scene(tiles, rows):
+        if only is not None and tiles.files.name(scene) not in only:
             continue
-        overview = _overview(part.take(torch.from_numpy(own)), tiles, rows[own], overviews)
+        if isinstance(tiles, Objects):
+            assert part.reading is not None
+            size = _shown_size(*tiles.sides[scene].tolist())
+            overview = field_jpeg(tiles, rows[own[0]], part.reading, size, overviews)
+        elif tiles.sides[scene].max() <= tiles.sizes[scene]:  # an ordinary image
+            continue
+        else:
+            overview = _overview(part.take(torch.from_numpy(own)), tiles, rows[own], overviews)
         picture = "\n".join(_picture(tiles, rows[own], kinds[own].tolist(), legend, overview))
         yield tiles.files.paths[scene], picture
+
+
+def by_scene(tiles: Tiles, rows: Ints) -> Iterator[tuple[int, Ints]]:
+    """Yield each scene of some rising ``rows``, with the places of its own among them."""
+    for own in np.split(np.arange(len(rows)), np.flatnonzero(np.diff(tiles.scene[rows])) + 1):
+        yield int(tiles.scene[rows[own[0]]]), own
 
 
 def _by_class(predictions: Sequence[str], colours: Mapping[str, str]) -> tuple[Legend, Ints]:
@@ -110,17 +126,20 @@ def _overview(part: Part, tiles: Tiles, rows: Ints, folder: Path) -> bytes:
 
 
 def _picture(tiles: Tiles, rows: Ints, kinds: list[int], legend: Legend, overview: bytes) -> Iterator[str]:
-    """Yield the lines of the SVG: a title, the scene, its map, and the legend."""
+    """Yield the lines of the SVG: a title, the scene, its map, and the legend. Objects lie on their scene."""
     scene = tiles.scene[rows[0]]
     height, width = tiles.sides[scene].tolist()
     size, (across, down) = int(tiles.sizes[scene]), _shown_size(height, width)
-    title = f"{tiles.files.name(scene)}: {width:,} x {height:,} pixels, in tiles of {size}"
+    is_marked = isinstance(tiles, Objects)
+    parts = f"with {counted(len(rows), 'object')}" if is_marked else f"in tiles of {size}"
+    title = f"{tiles.files.name(scene)}: {width:,} x {height:,} pixels, {parts}"
     entries = [
         (f"{legend[at][0]} ({count:,})", legend[at][1]) for at, count in sorted(Counter(kinds).items())
     ]
-    if skipped := len(range(0, height, size)) * len(range(0, width, size)) - len(rows):
+    if not is_marked and (skipped := len(range(0, height, size)) * len(range(0, width, size)) - len(rows)):
         entries.append((f"skipped ({skipped:,})", _EMPTY))
-    top, map_left, legend_left = 2 * _GAP + _LINE // 2, across + 2 * _GAP, 2 * across + 3 * _GAP
+    top, map_left = 2 * _GAP + _LINE // 2, _GAP if is_marked else across + 2 * _GAP
+    legend_left = map_left + across + _GAP
     right = _GAP + max(legend_left + _LINE + max(_length(text) for text, _ in entries), _length(title))
     bottom = top + max(down, _LINE * len(entries)) + _GAP
     yield (
@@ -132,11 +151,17 @@ def _picture(tiles: Tiles, rows: Ints, kinds: list[int], legend: Legend, overvie
     source = f"data:image/jpeg;base64,{base64.b64encode(overview).decode()}"
     yield f'<image x="{_GAP}" y="{top}" width="{across}" height="{down}" xlink:href="{source}"/>'
     placed = f"translate({map_left} {top}) scale({across / width} {down / height})"
-    yield f'<g transform="{placed}" shape-rendering="crispEdges">'
-    yield f'<rect width="{width}" height="{height}" fill="{_EMPTY}"/>'
-    for kind, outline in _outlines(_boxes(tiles, rows), kinds, size).items():
+    if isinstance(tiles, Objects):
+        pen = f'stroke-width="{2 * width / across:.3g}" stroke-linejoin="round" stroke-linecap="round"'
+        yield f'<g transform="{placed}" fill="none" {pen}>'
+        paths, paint = object_paths(tiles, rows, kinds, across / width), "stroke"
+    else:
+        yield f'<g transform="{placed}" shape-rendering="crispEdges">'
+        yield f'<rect width="{width}" height="{height}" fill="{_EMPTY}"/>'
+        paths, paint = _outlines(_boxes(tiles, rows), kinds, size), "fill"
+    for kind, outline in paths.items():
         name, colour = legend[kind]
-        yield f'<path fill="{colour}" d="{outline}"><title>{_text(name)}</title></path>'
+        yield f'<path {paint}="{colour}" d="{outline}"><title>{_text(name)}</title></path>'
     yield "</g>"
     for line, (text, colour) in enumerate(entries):
         y = top + _LINE * line

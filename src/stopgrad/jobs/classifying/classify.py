@@ -26,7 +26,7 @@ def classify(
     quiet: bool = False, tile: int | None = None, counts: str | Path | None = None,
     model: nn.Module | None = None, exact: bool = False, batch: str | int | None = None, align: bool = False,
     without: str | Sequence[str] = (), report: str | Path | None = None, folders: str | Path | None = None,
-    link: bool = False,
+    link: bool = False, objects: str | Path | None = None,
 ) -> Classified:  # fmt: skip
     """Give every image a class, from however few labels. Measurements get a regression.
 
@@ -60,6 +60,7 @@ def classify(
         folders: a new folder, in which each class gets a subfolder with copies of its images. A later call
             brings it up to date.
         link: put symbolic links there, in place of copies.
+        objects: masks, boxes or points, as for `adapt`; by default the run's.
 
     Returns:
         The figures, such as ``accuracy`` and ``classes``, and the ``table`` with a row for each image.
@@ -72,7 +73,7 @@ def classify(
         >>> result.table.sort_values("confidence").head()  # doctest: +SKIP
     """
     with display(not quiet):
-        changes = data_changes(data, tile=tile, batch=batch)
+        changes = data_changes(data, tile=tile, objects=objects, batch=batch)
         inputs = Inputs.open(run, changes, labels, device, model=model, exact=exact, lazily=True)
         if align:
             classifier = _to_align(inputs, classifier)

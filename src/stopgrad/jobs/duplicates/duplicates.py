@@ -14,7 +14,7 @@ from stopgrad.data.splits.partition import SPLIT_NAMES, UNUSED
 from stopgrad.jobs.duplicates._contents import picture, summaries
 from stopgrad.jobs.images import EmbeddedImages, ImageSource
 from stopgrad.jobs.inference import inference_for
-from stopgrad.jobs.inputs import Data, Inputs, job
+from stopgrad.jobs.inputs import Data, Inputs, job, with_objects
 from stopgrad.jobs.tables import check_table, write_result
 
 
@@ -29,7 +29,7 @@ class Duplicates(TableResult):
 def duplicates(
     run: str | Path, data: Data = None, *,
     out: str | Path | None = None, device: str = "auto", quiet: bool = False,
-    model: nn.Module | None = None,
+    model: nn.Module | None = None, objects: str | Path | None = None,
 ) -> Duplicates:  # fmt: skip
     """Find groups of copies, also resized, recompressed or slightly cropped ones.
 
@@ -49,6 +49,7 @@ def duplicates(
     if out is not None:
         check_table(out)
     with display(not quiet):
+        data = with_objects(data, objects)
         source = ImageSource.find(Inputs.open(run, data, device=device, model=model, lazily=True))
         embedded = inference_for(source).for_candidates()
         groups, lost = _compare(embedded, embedded.source.settings.workers)

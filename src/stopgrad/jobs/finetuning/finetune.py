@@ -33,7 +33,7 @@ from stopgrad.jobs.finetuning.delivery import (
 )
 from stopgrad.jobs.finetuning.folders import TrainingFolders, check_labels
 from stopgrad.jobs.finetuning.window import best_window
-from stopgrad.jobs.inputs import Data, Inputs, data_changes, job
+from stopgrad.jobs.inputs import Data, Inputs, data_changes, job, with_objects
 from stopgrad.jobs.reports import stop_scoring_subfolders
 from stopgrad.labels.in_memory.arrays import LabelsLike
 from stopgrad.labels.record.known import KnownLabels
@@ -71,6 +71,7 @@ def finetune(
     data: Data = None,
     *,
     data_labels: LabelsLike = None,
+    objects: str | Path | None = None,
     time: str | float | None = None,
     epochs: int | None = None,
     model: str | nn.Module | None = None,
@@ -98,6 +99,7 @@ def finetune(
         data: more images to train on, such as those of another lab. If they are the run's own images, it
             only says where these are now.
         data_labels: the labels of those further images; by default as for `classify`, and "none" for none.
+        objects: the masks, boxes or points of ``data``, or else of the run's images; see `adapt`.
         time: time limit for everything, "8m" by default.
         epochs: number of passes over all images, in place of a time limit. Such a run can be repeated.
         model, weights, stages: the network, as for `pretrain`. By default the first two stages of ResNet-18.
@@ -121,6 +123,7 @@ def finetune(
         >>> sg.finetune("runs/first", "labels.csv", "runs/small", epochs=2)  # doctest: +SKIP
         >>> sg.classify("runs/small").headline  # doctest: +SKIP
     """
+    data = with_objects(data, objects)
     named = {"weights": weights, "stages": stages, "ignore": ignore, "seed": seed, "epochs": epochs}
     module = model if isinstance(model, nn.Module) else None
     changes = merge(

@@ -109,7 +109,13 @@ class NewRun:
     def anchored(self) -> "NewRun":
         """Return the same run with absolute paths, for a caller who may change the working folder."""
         data = {**self.changes["data"], "name": os.path.abspath(self.settings.data.name)}
+        data |= {"objects": os.path.abspath(objects)} if (objects := self.settings.data.objects) else {}
         return replace(self, out=self.out.absolute(), changes=self.changes | {"data": data})
+
+    @property
+    def objects(self) -> dict[str, str]:
+        """The data setting for the objects, if any. A run that is found again may have had earlier ones."""
+        return {"objects": named} if (named := self.settings.data.objects) else {}
 
     @property
     def is_finished(self) -> bool:
@@ -184,7 +190,11 @@ class NewRun:
 
 def _without_places(data: dict[str, Any]) -> dict[str, Any]:
     table = data.get("labels")
-    return data | {"name": None, "labels": table and PureWindowsPath(table).name}
+    return data | {
+        "name": None,
+        "objects": bool(data.get("objects")),
+        "labels": table and PureWindowsPath(table).name,
+    }
 
 
 def _or_improved(run: Path) -> list[Path]:

@@ -75,8 +75,8 @@ def _command(work: Labelling, verb: str, place: Path, data: Mapping[str, Any], o
     words: list[object] = ["stopgrad", verb, place]
     table = work.table if work.record.read().labels.known.any() else work.record.path
     for name, value in data.items():
-        if name in ("name", "tile"):
-            words += ["--data" if name == "name" else "--tile", value]
+        if name in ("name", "tile", "objects"):
+            words += ["--data" if name == "name" else f"--{name}", value]
         elif name != "opened":
             words += ["--set", f"data.{name}={json.dumps(value, default=str, ensure_ascii=False)}"]
     if isinstance(table, str | Path):

@@ -74,7 +74,7 @@ class Labelling:
     @classmethod
     def of_new_run(cls, new: NewRun, labels: LabelsLike) -> "Labelling":
         """Begin with the images of a run, whether or not it is finished."""
-        inputs = Inputs.open(new.out, None, labels, new.settings.device)
+        inputs = Inputs.open(new.out, new.objects, labels, new.settings.device)
         if new.is_finished:
             new.begin()
             return cls.open(inputs)
@@ -92,6 +92,7 @@ class Labelling:
             labels = self._followed(self.inputs.labels)
         if isinstance(new := self.encoder, NewRun):
             data = {**new.changes["data"], "name": self._followed(new.changes["data"]["name"])}
+            data |= {name: self._followed(place) for name, place in new.objects.items()}
             return self.of_new_run(replace(new, out=run, changes=new.changes | {"data": data}), labels)
         data, images = dict(self.inputs.data), folder_of(self.record.settings)
         if "name" in data:

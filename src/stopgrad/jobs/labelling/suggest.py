@@ -20,7 +20,7 @@ from stopgrad.errors import UsageError
 from stopgrad.jobs import earlier
 from stopgrad.jobs.counts import Shares
 from stopgrad.jobs.images import ImageSource
-from stopgrad.jobs.inputs import Data, Inputs, job
+from stopgrad.jobs.inputs import Data, Inputs, job, with_objects
 from stopgrad.jobs.labelling._improvement import with_newest_run
 from stopgrad.jobs.labelling._new_run import new_run_for
 from stopgrad.jobs.labelling._pool import FIRST, drawable
@@ -57,7 +57,7 @@ def suggest(
     model: nn.Module | None = None,
     time: str | float | None = None, weights: Names = None, classifier: str | Path | None = None,
     accuracy: float | None = None, directed: int = 0, by: str | None = None,
-    without: str | Sequence[str] = (),
+    without: str | Sequence[str] = (), objects: str | Path | None = None,
 ) -> Suggested:  # fmt: skip
     """Write the images to label next into a table, whose column ``label`` is for you to fill.
 
@@ -82,6 +82,7 @@ def suggest(
         by: what these samples are: "group", "scene", "subfolder", "batch", or another level of
             ``shares``, such as "well". By default the first of these that divides the images.
         without: classes that these shares leave out, as for `classify`.
+        objects: masks, boxes or points, as for `adapt`; by default the run's.
 
     Returns:
         The ids of the ``chosen`` and of the ``random`` images. The former are chosen among the ``ready``
@@ -97,11 +98,11 @@ def suggest(
         raise UsageError("--by and --without are for --directed N; add it")
     audit = None if accuracy is None else Audit(accuracy)
     with display(not quiet):
-        inputs = Inputs.open(run, data, labels, device, model=model, lazily=True)
+        inputs = Inputs.open(run, with_objects(data, objects), labels, device, model=model, lazily=True)
         if (new := new_run_for(run, inputs.data, device, time=time, weights=weights)) is not None:
             earlier.refuse(classifier)
             new.adapt()
-            inputs = inputs.with_run(new.out).with_data({})
+            inputs = inputs.with_run(new.out).with_data(new.objects)
         inputs = with_newest_run(inputs, classifier)
         source, record = ImageSource.labelled(inputs, writing=True)
         afresh = labels is None and bool(record.read().labels.known.all())

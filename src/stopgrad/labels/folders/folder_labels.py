@@ -72,6 +72,8 @@ def _without_false_classes(folder: ImageFolders, settings: DataSettings) -> Layo
     layout, kept = folder.layout, settings.opened.splits
     if not settings.options.tools or settings.layout != "auto":
         return layout
+    if settings.objects:  # a folder of fields is a patient or a treatment, and has objects of all classes
+        return replace(layout.as_groups or layout, label={}, class_notes=[])
     if any(map(is_table, folder.index.tables)):  # EcoTaxa's folders are samples, or perhaps predictions
         return replace(layout, label={}, class_notes=[])
     if layout.as_groups is None or (kept and not set(layout.label.values()).isdisjoint(kept.labels)):

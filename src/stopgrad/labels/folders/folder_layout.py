@@ -171,6 +171,11 @@ def mask_files(names: Iterable[str], outputs: bool = True) -> set[str]:
     return {name for name, stem in masks.items() if stem in images}
 
 
+def is_called_mask(name: str) -> bool:
+    """Whether a file's name ends as that of a mask, or of another output of Cellpose."""
+    return bool(_MASK_ENDING.search(stem := _stem(name)) or _OUTPUT_ENDING.search(stem))
+
+
 def _stem(name: str) -> str:
     return name.removesuffix(".gz").rpartition(".")[0]
 

@@ -2,14 +2,9 @@
 
 import glob
 from collections.abc import Sequence
-from itertools import compress
 from pathlib import Path
 
-import numpy as np
-
-from stopgrad.data.decoding.channel_names import without_channel
 from stopgrad.data.decoding.formats.dicom import GROUP_TAGS
-from stopgrad.data.files.blobs import Texts
 from stopgrad.data.files.storage import Place, exists, place_of, relative
 from stopgrad.data.files.stores import Files
 from stopgrad.data.settings import NONE, DataSettings
@@ -20,6 +15,7 @@ from stopgrad.labels.shapes.class_rasters import SUFFIXES as RASTERS
 from stopgrad.labels.shapes.scene_files import label_files
 from stopgrad.labels.shapes.tile_labels import table_for_tiles
 from stopgrad.labels.tables.label_table import read_tables
+from stopgrad.labels.tables.match_files import names_of_images
 from stopgrad.labels.tables.spreadsheet import GivenTable
 from stopgrad.labels.tools.exports import is_found_by_itself
 
@@ -44,15 +40,10 @@ def table_of(
         if rows and settings.labels != NONE and (name := settings.label or group):
             raise UsageError(f"data: '{name}' names a column, but there is no table; add --labels FILE")
         return LabelTable()
-    paths = Texts(compress(store.paths, np.isin(np.arange(len(store)), rows)))
-    if channels := settings.channel_files:  # a row may name any channel, or the image as a whole
-        names = (
-            name for path in paths for name in (*settings.files_of(path), without_channel(path, channels))
-        )
-        paths, rows = Texts(names), np.repeat(rows, len(channels) + 1).tolist()
+    paths, owners = names_of_images(store, rows, settings)
     if tiles is None:
-        return read_tables(files, root, paths, settings, rows)
-    return table_for_tiles(files, tiles, paths, rows, settings)
+        return read_tables(files, root, paths, settings, owners)
+    return table_for_tiles(files, tiles, paths, owners, settings)
 
 
 def named_table(labels: str, root: Place) -> Place:

@@ -20,7 +20,7 @@ from stopgrad.data.files.blobs import Texts
 from stopgrad.data.files.caches.space import tables_folder
 from stopgrad.data.files.storage import Place, Url
 from stopgrad.data.in_memory.items import columns_of, is_a
-from stopgrad.data.tiles.grid import parsed
+from stopgrad.data.tiles.grid import is_region
 from stopgrad.errors import UsageError, unknown
 from stopgrad.labels.interpreter import named_classes
 from stopgrad.labels.label_kinds import names_measurement
@@ -137,7 +137,7 @@ def by_position(what: str, given: Any, images: Any, ids: Sequence[str], root: Pl
         values = _cells(what, given)
         if len(values) == len(ids) and has_index(given) and not counts_rows(given.index):
             warn_of_index(what)
-        elif len(values) == len(ids) and images is None and root is not None and not parsed(ids[0]):
+        elif len(values) == len(ids) and images is None and root is not None and not is_region(ids[0]):
             warn_of_order(what, ids, numbers=True)
     if len(values) != len(ids):
         raise UsageError(

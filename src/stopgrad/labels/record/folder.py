@@ -128,7 +128,7 @@ class Folder:
 
     def without_scenes(self, groups: dict[int, str]) -> dict[int, str]:
         """Return the groups that are not just a tile's scene or block."""
-        if not self.settings.tile:
+        if not self.settings.has_scenes:
             return groups
         scenes = {file_of(self.images.name(row)) for row in groups}  # a polygon may join those of several
         return {row: name for row, name in groups.items() if file_of(name) not in scenes}
@@ -139,7 +139,7 @@ class Folder:
 
     def scenes(self, labels: Ints, groups: Mapping[int, str], polygons: Mapping[int, str]) -> dict[int, str]:
         """Return the scene or block of each tile without a group. Which it is depends on the labels (N,)."""
-        if not self.settings.tile or (found := self.found) is None:
+        if not self.settings.has_scenes or (found := self.found) is None:
             return {}
         label, group = np.full(len(found.store), -1), np.full(len(found.store), -1)
         label[self._rows] = labels

@@ -19,7 +19,7 @@ def add_groups_of_run(finder: Finder, layers: Layers) -> None:
     except ReadFailure:
         raise
     except UsageError as error:
-        if not settings.tile and not _named_groupings(finder, layers):
+        if not settings.has_scenes and not _named_groupings(finder, layers):
             raise UsageError(
                 "the run's groups cannot be read; give the new table a column of groups, or add "
                 f"--set data.group={NONE}. {error}"

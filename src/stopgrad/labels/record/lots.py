@@ -37,6 +37,7 @@ class Draw(NamedTuple):
             check_npz(file)
             with np.load(file) as stored:
                 old_names, files, lots, later = (stored[key] for key in ("names", "files", "lots", "later"))
+                objects = stored["objects"].tobytes().decode().split("\0") if "objects" in stored else []
         except (OSError, KeyError, zipfile.BadZipFile) as error:
             raise UsageError(f"{file}: damaged; delete it, your labels are in the table") from error
         earlier = positions(names, old_names)
@@ -44,6 +45,10 @@ class Draw(NamedTuple):
             by_file = positions(_files(contents), files)
             earlier[np.isin(earlier, by_file)] = -1  # the image that had this name is elsewhere
             earlier = np.where(by_file >= 0, by_file, earlier)
+        if objects and contents.objects is not None and (earlier < 0).any():  # of another segmentation
+            now = {contents.objects.name(row): name for name, row in contents.objects.follow(objects).items()}
+            by_place = positions(lots_of([now.get(name, "") for name in contents.ids]), old_names)
+            earlier = np.where(earlier < 0, by_place, earlier)
         for former in _former_ids(contents.ids, renamed):  # copies are other files
             if (earlier >= 0).sum() >= min(len(names), len(old_names)):
                 break
@@ -55,7 +60,10 @@ class Draw(NamedTuple):
         """Write the lots with hashes of the images' names and of their files' identities."""
         with whole_file(folder / LOTS) as temporary:
             names, files = lots_of(contents.ids), _files(contents)
-            np.savez(temporary, names=names, files=files, lots=self.lots, later=self.later)
+            arrays = {"names": names, "files": files, "lots": self.lots, "later": self.later}
+            if contents.objects is not None:  # their names are their places
+                arrays["objects"] = np.frombuffer("\0".join(contents.ids).encode(), np.uint8)
+            np.savez(temporary, allow_pickle=False, **arrays)
             stamp_npz(temporary)
 
 

@@ -42,8 +42,13 @@ def are_own(loaded: LoadedRun, data: DataSettings) -> bool:
 def suffix_of(data: DataSettings, own: bool) -> str:
     """Return what a run's files for some images have in their names, since folders often share file names."""
     place = str(folder_of(data) or (data.name, data.dir, data.subset, data.split))
-    place += f" in tiles of {data.tile}" if data.tile else ""
+    place += f" in tiles of {data.tile}" if data.tile else " in objects" if data.objects else ""
     return "" if own else f"-{hashlib.sha256(os.fsencode(place)).hexdigest()[:8]}"
+
+
+def _cut(data: DataSettings) -> int | str | None:
+    """Return what a run stores to tell the ways apart in which a folder is cut."""
+    return "objects" if data.objects else data.tile
 
 
 @dataclass(frozen=True)
@@ -63,7 +68,7 @@ class Places:
         known = [cls(run, one, data) for one in sorted(_suffixes(run), key=lambda one: (one != suffix, one))]
         folders = [places._linked_folder() for places in known]
         for places, linked in zip(known, folders, strict=True):
-            if linked == folder and places.stored.get("tile") == data.tile:
+            if linked == folder and places.stored.get("tile") == _cut(data):
                 return places
         for places, linked in zip(known, folders, strict=True):
             is_free, was_here = linked is None, places.suffix == suffix
@@ -149,7 +154,7 @@ class Places:
         if self.data is not None and isinstance(folder := folder_of(self.data), Path):
             is_copy = self._linked_folder() not in (None, folder)
             changes["images"] = self.stored["images"] if is_copy else list(Link.to(folder, self.run))
-            changes["tile"] = self.data.tile
+            changes["tile"] = _cut(self.data)
         self.update(**changes, given=None, given_columns=None)
 
     def remember_given(self, table: Place | None, columns: Mapping[str, Any]) -> None:
@@ -244,7 +249,7 @@ class Places:
             images = list(History.read(folder_beside(last)).images.values())
             sample = images[:: max(1, len(images) // _COMPARED)]
             tiles = (tile[-1] for tile in map(parsed, (image.name for image in sample)) if tile)
-            if self.stored.get("tile", next(tiles, None)) == self.data.tile:
+            if self.stored.get("tile", next(tiles, None)) == _cut(self.data):
                 return 2 * sum(_lies_in(folder, image, self.data) for image in sample) > len(sample)
         return False
 

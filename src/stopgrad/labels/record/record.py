@@ -311,7 +311,7 @@ class Record:
         if self._layers.tables[-1].is_at(path):
             return self
         if not (table := self.finder.table(path)).can_write:
-            why = "its rows name scenes, not tiles" if self.settings.tile else "it has another form"
+            why = "its rows name scenes, not tiles" if self.settings.has_scenes else "it has another form"
             raise UsageError(f"--out {path}: {why}; choose another name")
         other = copy.copy(self)
         other._layers, other._last, other._draw_is_saved = self.finder.below(table), None, False

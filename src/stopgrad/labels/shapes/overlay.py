@@ -61,14 +61,14 @@ def covers_of(
         drawn: dict[tuple[int, int], Any] = {}
         for system, members in (*by_scene[scene].items(), *by_scene[ANY_SCENE].items()):
             near = np.array(members)[near_scene(bounds[members], tiles, scene, system)].tolist()
-            in_pixels = partial(_in_pixels, ground, system)
+            converted = partial(in_pixels, ground, system)
             if points := [part for part in near if isinstance(parts[part][1], tuple)]:
-                rows = tiles.rows_at(scene, in_pixels(bounds[points, :2]))
+                rows = tiles.rows_at(scene, converted(bounds[points, :2]))
                 for part, row in zip(points, rows.tolist(), strict=True):
                     if row >= 0:
                         covers[row].points.append((parts[part][0], part))
             if areas := sorted(set(near) - set(points)):
-                moved = require("shapely", "geo").transform([parts[part][1] for part in areas], in_pixels)
+                moved = require("shapely", "geo").transform([parts[part][1] for part in areas], converted)
                 drawn |= {(parts[part][0], part): one for part, one in zip(areas, moved, strict=True)}
         if polygons := {key: one for key, one in drawn.items() if one.geom_type == "Polygon"}:
             _add_polygons(covers, polygons, classes, tiles, scene)
@@ -108,7 +108,8 @@ def _bounds(geometry: Any) -> tuple[float, ...]:
     return geometry * 2 if isinstance(geometry, tuple) else tuple(geometry.bounds)
 
 
-def _in_pixels(ground: Ground, system: str, points: Points) -> Points:
+def in_pixels(ground: Ground, system: str, points: Points) -> Points:
+    """Return points of a reference system in the pixels of a scene."""
     if system in (PIXELS, MICRONS):
         return points / (1e6 * ground.pixel_size) if system == MICRONS and ground.pixel_size else points
     try:

@@ -3,13 +3,12 @@
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 import numpy as np
 
 from stopgrad._utils.extras import require
-from stopgrad.data.tiles._ground import LONGITUDE_LATITUDE, Points, gdal_errors, with_gdal
-from stopgrad.data.tiles.store import Tiles
+from stopgrad.data.tiles._ground import LONGITUDE_LATITUDE, Ground, Points, gdal_errors, with_gdal
 from stopgrad.data.usual_names import some
 from stopgrad.errors import UsageError
 from stopgrad.labels.label_kinds import parsed_numbers
@@ -52,6 +51,21 @@ _FORMS: tuple[tuple[dict[str, str], str | None, bool], ...] = (
     ({"x": "easting", "y": "northing"}, OF_SCENE, True),
     ({"x": "lon|long|lng|(?:decimal)?longitude", "y": "lat|(?:decimal)?latitude"}, LONGITUDE_LATITUDE, True),
 )
+
+
+class Grounded(Protocol):
+    """What `Tiles` knows about its scenes."""
+
+    @property
+    def grounds(self) -> Mapping[int, Ground]:
+        """By the row among the files."""
+
+    @property
+    def sides(self) -> np.ndarray:
+        """Height and width, likewise."""
+
+    def outline(self, scene: int) -> Points:
+        """Return the four corners of a scene."""
 
 
 class Positions(NamedTuple):
@@ -119,7 +133,7 @@ def _column(names: str, headings: Mapping[int, tuple[str, str]]) -> tuple[str, i
 
 def read_shapes(
     positions: Positions, cells: Mapping[str, Sequence[str]], scenes: Sequence[int], lines: Sequence[int],
-    tiles: Tiles,
+    tiles: Grounded,
 ) -> tuple[list[Shape], str]:  # fmt: skip
     """Return the shape of each row, and a note on how they were read; `UsageError` if that is unclear."""
     geometries: Sequence[object]
@@ -171,7 +185,7 @@ def is_number(cell: str) -> bool:
 
 
 def _refuse_ambiguous(
-    cells: Mapping[str, Sequence[str]], numbers: Points, lines: Sequence[int], tiles: Tiles
+    cells: Mapping[str, Sequence[str]], numbers: Points, lines: Sequence[int], tiles: Grounded
 ) -> None:
     """Refuse pixels such as 1.200 that may be thousands, and those that are fractions of the scene."""
     every = [(line, cell) for line, *row in zip(lines, *cells.values(), strict=True) for cell in row]
@@ -197,7 +211,7 @@ def _boxes(numbers: Points, positions: Positions, system: str, scene_sizes: np.n
     return np.hstack([start, start + size])
 
 
-def _guessed_system(points: Points, scenes: Sequence[int], tiles: Tiles) -> str:
+def _guessed_system(points: Points, scenes: Sequence[int], tiles: Grounded) -> str:
     """Return the reference system in which most points lie in their scenes."""
     if not any(ground.is_mapped for ground in tiles.grounds.values()):
         return PIXELS
@@ -214,7 +228,7 @@ def _guessed_system(points: Points, scenes: Sequence[int], tiles: Tiles) -> str:
     return PIXELS if as_pixels else best
 
 
-def _inside(points: Points, scenes: Sequence[int], tiles: Tiles, system: str) -> int:
+def _inside(points: Points, scenes: Sequence[int], tiles: Grounded, system: str) -> int:
     """Count the points within the bounds of their scenes."""
     inside, named = np.zeros(len(points), bool), np.array(scenes)
     for scene in tiles.grounds:
@@ -222,7 +236,7 @@ def _inside(points: Points, scenes: Sequence[int], tiles: Tiles, system: str) ->
     return int(inside.sum())
 
 
-def near_scene(bounds: Points, tiles: Tiles, scene: int, system: str) -> np.ndarray:
+def near_scene(bounds: Points, tiles: Grounded, scene: int, system: str) -> np.ndarray:
     """Return which of some bounds (N, 4) meet those of a scene. Far away, its projection may not hold."""
     ground, corners, nowhere = tiles.grounds[scene], tiles.outline(scene), np.zeros(len(bounds), bool)
     if system == MICRONS:
@@ -243,7 +257,7 @@ def near_scene(bounds: Points, tiles: Tiles, scene: int, system: str) -> np.ndar
     return np.asarray(across & (bounds[:, 3] >= south) & (bounds[:, 1] <= north))
 
 
-def _check_system(system: str, scenes: Sequence[int], tiles: Tiles) -> None:
+def _check_system(system: str, scenes: Sequence[int], tiles: Grounded) -> None:
     """Raise `UsageError` if the scenes lack what it takes to convert these coordinates."""
     grounds = tiles.grounds.values()
     if system in (PIXELS, MICRONS):

@@ -6,10 +6,12 @@ from statistics import fmean
 
 import numpy as np
 
+from stopgrad.data.objects.store import Objects
 from stopgrad.data.tiles.store import Tiles
 from stopgrad.data.usual_names import counted, some
 from stopgrad.errors import UsageError
 from stopgrad.labels.interpreter import LabelTable
+from stopgrad.labels.shapes.on_objects import on_objects
 from stopgrad.labels.shapes.overlay import Cover, covers_of, leading_class
 from stopgrad.labels.shapes.positions import ANY_SCENE, Shape
 
@@ -47,20 +49,20 @@ def label_by_shapes(table: LabelTable, tiles: Tiles, least: float, lines: bool =
     lost = [_described(shape, tiles) for at, shape in enumerate(shapes) if at not in touching]
     if lost and not touching and not has_other_labels:
         raise UsageError(
-            f"no point or polygon lies on a tile of the scenes: {some(lost)}; see data.label_crs"
+            f"no point or polygon lies on {'an object' if isinstance(tiles, Objects) else 'a tile'} of the "
+            f"scenes: {some(lost)}; see data.label_crs"
             + ("; closed lines label nothing, so make them polygons" if any(map(_is_ring, shapes)) else "")
         )
     if lost:
         table.rows_without_file += len(lost)
-        table.notes.append(
-            f"{counted(len(lost), 'label')} outside the scenes, on skipped tiles or without an area: "
-            f"{some(lost)}"
-        )
+        where = "outside the scenes, on skipped tiles or without an area"
+        where = "not on one object" if isinstance(tiles, Objects) else where
+        table.notes.append(f"{counted(len(lost), 'label')} {where}: {some(lost)}")
     seen = {row: {classes[at] for at in _shapes_on(cover)} for row, cover in covers.items()}
     left_out = [found for row, found in seen.items() if row not in chosen]
     unused = set() if table.measurements else set(classes) - {classes[at] for at in chosen.values()}
     if labelled:
-        table.notes += cover_notes(len(chosen), left_out, unused, required=not has_other_labels)
+        table.notes += cover_notes(len(chosen), left_out, unused, not has_other_labels, tiles.noun)
     shown = Counter(point for row in chosen for point in covers[row].points)  # as by scenes of several dates
     parts = {
         row: covers[row].polygons.get(classes[at], []) + [one for one in covers[row].points if shown[one] > 1]
@@ -72,23 +74,22 @@ def label_by_shapes(table: LabelTable, tiles: Tiles, least: float, lines: bool =
 
 
 def cover_notes(
-    labelled: int, left_out: Collection[Collection[Hashable]], unused: Collection[Hashable], required: bool
-) -> list[str]:
+    labelled: int, left_out: Collection[Collection[Hashable]], unused: Collection[Hashable], required: bool,
+    noun: str = "tile",
+) -> list[str]:  # fmt: skip
     """Count the tiles with and without a label, given the classes on each that is ``left_out``.
 
     Raises:
         UsageError: if a labelled tile is ``required``, and there is none.
     """
     mixed = sum(len(classes) > 1 for classes in left_out)
-    reasons = [counted(mixed, "mixed tile")] if mixed else []
+    reasons = [counted(mixed, f"mixed {noun}")] if mixed else []
     if partly := len(left_out) - mixed:
         reasons.append(f"{counted(partly, 'tile')} of which too little is covered (see data.label_cover)")
-    note = f"{counted(labelled, 'tile')} labelled" + (
-        f"; left out: {' and '.join(reasons)}" if reasons else ""
-    )
+    note = f"{counted(labelled, noun)} labelled" + (f"; left out: {' and '.join(reasons)}" if reasons else "")
     if required and not labelled:
-        raise UsageError(f"{note}; a smaller --tile may help")
-    return [note, f"no tile has the class {some(sorted(map(str, unused)))}"] if unused else [note]
+        raise UsageError(note + "; a smaller --tile may help" * (noun == "tile"))
+    return [note, f"no {noun} has the class {some(sorted(map(str, unused)))}"] if unused else [note]
 
 
 def _transfer(
@@ -96,7 +97,10 @@ def _transfer(
 ) -> tuple[dict[int, Cover], dict[int, int]]:
     """Copy the cells of some shapes to their tiles. Return the covers, and which shape decided each tile."""
     numbers, classes, chosen = list(values), list(values.values()), {}
-    covers = covers_of([table.shapes[number] for number in numbers], classes, tiles, lines)
+    shapes = [table.shapes[number] for number in numbers]
+    covers = (
+        on_objects(shapes, tiles) if isinstance(tiles, Objects) else covers_of(shapes, classes, tiles, lines)
+    )
     for row, cover in covers.items():
         voters = [shape for shape, _ in cover.points]
         if (leading := leading_class(cover.shares, least)) is not None:
@@ -124,7 +128,9 @@ def _described(shape: Shape, tiles: Tiles) -> str:
     if not isinstance(shape.geometry, tuple):
         return f"feature {shape.line}"
     scene = "" if shape.scene == ANY_SCENE else f"{tiles.files.name(shape.scene)} has "
-    return f"{scene}no tile at x={shape.geometry[0]:.10g} y={shape.geometry[1]:.10g} (line {shape.line})"
+    return (
+        f"{scene}no {tiles.noun} at x={shape.geometry[0]:.10g} y={shape.geometry[1]:.10g} (line {shape.line})"
+    )
 
 
 def _by_polygon(polygons: Mapping[int, list[tuple[int, int]]]) -> dict[int, int]:

@@ -7,6 +7,7 @@ from typing import TypeVar
 
 from stopgrad.data.files.blobs import Texts
 from stopgrad.data.files.storage import Place
+from stopgrad.data.objects.store import Objects
 from stopgrad.data.settings import DataSettings
 from stopgrad.data.tiles.grid import own_start, tile_name
 from stopgrad.data.tiles.store import Tiles
@@ -41,8 +42,12 @@ def table_for_tiles(
     root, count = tiles.files.root, len(tiles)  # scenes get the numbers after those of the tiles
     owners = [count + scene for scene in scenes]
     if isinstance(files, list) and files[0].suffix.lower() in _class_rasters.SUFFIXES:
+        if isinstance(tiles, Objects):
+            raise UsageError(
+                f"{name_of(places)}: rasters label only tiles; for objects, give a table or GeoJSON"
+            )
         return _of_rasters(files, tiles, FileNames(root, paths, owners, tiles), settings)
-    edges = dict(_edges(tiles))
+    edges = {} if isinstance(tiles, Objects) else dict(_edges(tiles))
     names = Texts(chain(map(tiles.name, range(count)), edges.values(), paths))
     table = read_tables(files, root, names, settings, [*range(count), *edges, *owners], tiles)
     try:
@@ -66,7 +71,7 @@ def table_for_tiles(
     if any(
         count <= number < FIRST_SHAPE for number in chain(table.columns.get("label", ()), table.measurements)
     ):
-        table.notes.append("the label of a scene is given to all its tiles")
+        table.notes.append(f"the label of a scene is given to all its {tiles.noun}s")
     table.columns = {
         role: by_tile(values, mixed if role == "label" else ()) for role, values in table.columns.items()
     }

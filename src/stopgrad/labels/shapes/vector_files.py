@@ -105,12 +105,12 @@ def _of_geojson(file: Place, scenes_are_mapped: bool, settings: DataSettings) ->
     shapely, (text, _) = require("shapely", "geo"), read_text(file)
     try:
         content = json.loads(text)
-        features = list(_features(content))
+        features = list(features_of(content))
         geometries = [
             shapely.geometry.shape(one["geometry"]) if one.get("geometry") else None for one in features
         ]
         attributes = [one.get("properties") or {} for one in features]
-        if any(_OF_QUPATH & one.keys() or isinstance(one.get("classification"), dict) for one in attributes):
+        if any(map(is_of_qupath, attributes)):
             return _of_qupath(geometries, attributes, settings)
         stated = content.get("crs") if isinstance(content, dict) else None
         system = _code_of(stated["properties"]["name"]) if stated else None
@@ -126,6 +126,18 @@ def _of_geojson(file: Place, scenes_are_mapped: bool, settings: DataSettings) ->
     return _of_gis(geometries, {name: [one.get(name) for one in attributes] for name in names}, system)
 
 
+def is_of_qupath(properties: dict[str, Any]) -> bool:
+    """Whether QuPath has written a feature."""
+    return bool(_OF_QUPATH & properties.keys()) or isinstance(properties.get("classification"), dict)
+
+
+def qupath_class(predicted: str, **more: Any) -> dict[str, Any]:
+    """Return the properties that give a feature a class in QuPath, and mark it as a prediction."""
+    names = [part.strip() for part in predicted.split(":") if part.strip()]
+    named = {"name": names[0]} if len(names) == 1 else {"names": names}
+    return {"classification": named | more, "name": PREDICTED.format(": ".join(names))}
+
+
 def _code_of(name: str) -> str:
     """Return the code for a name such as urn:ogc:def:crs:EPSG::3857, or for its form as a URL."""
     if name.endswith("CRS84"):
@@ -135,11 +147,11 @@ def _code_of(name: str) -> str:
     return f"{code[1].upper()}:{code[2]}"
 
 
-def _features(content: Any) -> Iterator[dict[str, Any]]:
+def features_of(content: Any) -> Iterator[dict[str, Any]]:
     """Yield the features of a collection, a list or a single one, and QuPath's objects within them."""
     for feature in content if isinstance(content, list) else content.get("features", [content]):
         yield feature
-        yield from _features((feature.get("properties") or {}).get("childObjects", []))
+        yield from features_of((feature.get("properties") or {}).get("childObjects", []))
 
 
 def _of_gis(geometries: Any, columns: dict[str, Any], system: str | None) -> Layer:

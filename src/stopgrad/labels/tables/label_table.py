@@ -15,8 +15,9 @@ from stopgrad.data.decoding.decode import SUFFIXES
 from stopgrad.data.files.blobs import Texts
 from stopgrad.data.files.caches.space import tables_folder
 from stopgrad.data.files.storage import Place, exists, relative
+from stopgrad.data.objects.store import Objects
 from stopgrad.data.settings import DataSettings
-from stopgrad.data.tiles.grid import parsed
+from stopgrad.data.tiles.grid import is_region, parsed_object
 from stopgrad.data.tiles.store import Tiles
 from stopgrad.data.usual_names import counted, some
 from stopgrad.errors import ReadFailure, UsageError
@@ -292,6 +293,8 @@ def _add(
         images = files.rows(names, lines)
     except UsageError as error:
         raise _Ambiguous(str(error)) from None
+    if isinstance(files.tiles, Objects):
+        notes += _follow_objects(files.tiles, names, images)
     if (positions := columns.positions) is not None:
         assert files.tiles is not None
         positions = positions._replace(system=settings.label_crs or positions.system)
@@ -317,6 +320,23 @@ def _add(
     return notes
 
 
+def _follow_objects(objects: Objects, names: list[str], images: list[int]) -> list[str]:
+    """Put into ``images`` the objects that those of an earlier segmentation have become. Return a note."""
+    earlier = [at for at, row in enumerate(images) if row == MISSING and parsed_object(names[at])]
+    found = objects.follow(names) if earlier else {}
+    for at in earlier:
+        images[at] = found.get(names[at], MISSING)
+    moved = sum(images[at] != MISSING for at in earlier)
+    return [about_segmentation(moved, len(earlier) - moved, "row")] if earlier else []
+
+
+def about_segmentation(moved: int, lost: int, noun: str = "label") -> str:
+    """Say what has become of the labels of objects that are not exactly as they were."""
+    said = [f"{counted(moved, noun)} followed an object to its new outline"] if moved else []
+    said += [f"{counted(lost, noun)} not used, as the object was split, merged or lost"] if lost else []
+    return f"the objects have changed: {'; '.join(said)}"
+
+
 def _take_shapes(
     table: LabelTable, positions: Positions, coordinates: dict[str, list[str]], names: list[str],
     images: list[int], lines: Sequence[int], tiles: Tiles,
@@ -324,7 +344,7 @@ def _take_shapes(
     """Add the rows that have coordinates to ``table.shapes``, and put their numbers into ``images``."""
     names_scenes, scenes = any(names), {}
     for at, name in enumerate(names):
-        is_placed = any(column[at] for column in coordinates.values()) and not parsed(name)
+        is_placed = any(column[at] for column in coordinates.values()) and not is_region(name)
         if is_placed and not name and (not names_scenes or positions.system not in (None, PIXELS, MICRONS)):
             scenes[at] = ANY_SCENE
         elif is_placed and images[at] >= len(tiles):

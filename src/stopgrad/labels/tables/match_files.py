@@ -10,12 +10,16 @@ from array import array
 from bisect import bisect_left
 from collections.abc import Iterable, Sequence
 from functools import cache, partial
+from itertools import compress
 from urllib.parse import unquote
 
 import numpy as np
 
+from stopgrad.data.decoding.channel_names import without_channel
+from stopgrad.data.decoding.reading import Reading
 from stopgrad.data.files.blobs import Texts
 from stopgrad.data.files.storage import Place, absolute
+from stopgrad.data.files.stores import Files
 from stopgrad.data.tiles.grid import file_of
 from stopgrad.data.tiles.store import Tiles
 from stopgrad.data.usual_names import some
@@ -178,6 +182,16 @@ class FileNames:
             endings = (_ending(path, depth, form) for path in self._paths)
             self._endings[depth, form] = _Positions(endings, self._owners)
         return self._endings[depth, form]
+
+
+def names_of_images(store: Files, rows: Sequence[int], reading: Reading) -> tuple[Texts, Sequence[int]]:
+    """Return the paths and the owners of `FileNames` for some rising ``rows`` of a store."""
+    paths = Texts(compress(store.paths, np.isin(np.arange(len(store)), rows)))
+    if not (channels := reading.channel_files):
+        return paths, rows
+    # a row may name any channel, or the image as a whole
+    names = (name for path in paths for name in (*reading.files_of(path), without_channel(path, channels)))
+    return Texts(names), np.repeat(rows, len(channels) + 1).tolist()
 
 
 def _folder_names(paths: Iterable[str]) -> set[str]:

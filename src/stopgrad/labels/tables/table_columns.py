@@ -9,7 +9,7 @@ from itertools import chain
 from stopgrad._utils.shell import quote
 from stopgrad.data.decoding.formats.dicom import GROUP_TAGS
 from stopgrad.data.settings import DataSettings
-from stopgrad.data.tiles.grid import parsed
+from stopgrad.data.tiles.grid import is_region
 from stopgrad.data.usual_names import GROUPS, LABELS, SPLITS, names_prediction, some, splits_among, words
 from stopgrad.errors import UsageError
 from stopgrad.labels.interpreter import EMPTY, meanings, plain, same
@@ -30,6 +30,8 @@ HEADINGS = {
     "group": tuple(name + end for name in ("group", *GROUPS) for end in ("", "s", "id", "name", "number")),
 }  # fmt: skip
 """The usual headings of each column, the most certain first, without case, spaces and punctuation."""
+OBJECT_IDS = ("object", "objectid", "objectnumber", "cellid", "cellnumber", "instance", "instanceid")
+"""The usual headings for the user's own number of an object."""
 ONLY_SAMPLES = "only samples"
 """As ``data.batch``, it lets a table without labels be read for the columns that name samples."""
 _FOLDERS = {"folder", "foldername", "subfolder", "dir", "directory", "relativepath", "path", "pathname"}
@@ -111,7 +113,7 @@ def find_header(rows: list[Row], files: FileNames, settings: DataSettings) -> tu
         *chain(*HEADINGS.values()),
         *(heading(name) for name in (settings.image, settings.label) if name),
     }
-    if settings.tile:
+    if settings.has_scenes:
         known |= {
             "x",
             "y",
@@ -382,7 +384,7 @@ class _SearchWithNames(_RoleSearch):
         if (tiles := self.files.tiles) is None:
             return
         for at in self.free():
-            if any(map(parsed, self.cells[at])):
+            if any(map(is_region, self.cells[at])):
                 self.places.setdefault("image", at)
         headings = {at: (self.titles[at], self.keys[at]) for at in self.free() if self._may_be_position(at)}
         named = self.places.get("image", self._of_scenes())
@@ -394,9 +396,14 @@ class _SearchWithNames(_RoleSearch):
             if self.positions is None and (self.settings.label_boxes or not self._labels_scenes(named)):
                 self.positions = find_positions(headings, one_each)
         except UsageError:
-            if not any(map(parsed, cells)):
+            if not any(map(is_region, cells)):
                 raise
         if self.positions is None:
+            if self.settings.objects and not any(map(is_region, cells)) and set(self.keys) & set(OBJECT_IDS):
+                raise Unusable(
+                    "names objects only by their numbers, which a new segmentation gives to others; add the "
+                    "columns x and y, or fill in the column 'label' of the table from stopgrad classify"
+                )
             return
         self.places |= self.positions.places
         has_suffix = any(_SUFFIX.search(cell) for at in self.free("image") for cell in self.cells[at])

@@ -2,7 +2,7 @@
 
 import os
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from functools import cached_property
 from pathlib import Path
 from typing import NamedTuple
@@ -14,6 +14,7 @@ from stopgrad.data.files.blobs import Texts
 from stopgrad.data.files.identity import pixel_digest
 from stopgrad.data.files.storage import Place, file_digest, in_bucket, last_touched, stamp_of
 from stopgrad.data.files.stores import checksum_of
+from stopgrad.data.objects.store import Objects
 from stopgrad.data.parts import Part
 from stopgrad.data.splits.splits_file import Kept
 from stopgrad.errors import FileForbidden, FileGone
@@ -77,6 +78,20 @@ class Contents:
             return {}
         return {name: value for name, value in zip(kept.ids, kept.checksums.tolist(), strict=True) if value}
 
+    @property
+    def objects(self) -> Objects | None:
+        """The store, if the images are objects."""
+        return self.part.store if isinstance(self.part.store, Objects) else None
+
+    def follow(self, names: Collection[str]) -> dict[str, str]:
+        """Return the present id of each object of these names, which may be of an earlier segmentation."""
+        if self.objects is None or all(name in self.row_of for name in names):
+            return {}
+        found = {
+            name: self.objects.name(row) for name, row in self.objects.follow(names, self.of_run).items()
+        }
+        return {name: now for name, now in found.items() if now in self.row_of}
+
     def status(self, row: int) -> Status:
         """Return the present status of an image's file; the default if it has none."""
         if (path := self._path(row)) is None:
@@ -118,6 +133,8 @@ class Contents:
 
     def is_same(self, row: int, earlier: Fingerprint) -> bool:
         """Whether an image has the content of a fingerprint."""
+        if self.objects is not None:  # its place has found it, if the picture is still the same
+            return self.objects.shows_same_scene(self.part.row(row), earlier.name, earlier.checksum)
         if not earlier.digest:
             return self._checksum(row) == earlier.checksum
         if self.is_unchanged(row, earlier) or self._digest(row) == earlier.digest:

@@ -2,6 +2,7 @@
 
 import copy
 import posixpath
+import re
 import unicodedata
 from collections.abc import Collection, Mapping
 from itertools import chain
@@ -10,7 +11,7 @@ from typing import NamedTuple
 from stopgrad.data.decoding.formats.dicom import GROUP_TAGS
 from stopgrad.data.files.stores import Files
 from stopgrad.data.settings import DataSettings
-from stopgrad.data.tiles.grid import file_of
+from stopgrad.data.tiles.grid import file_of, parsed_object
 from stopgrad.data.tiles.store import Tiles
 from stopgrad.data.usual_names import some
 from stopgrad.errors import UsageError
@@ -162,6 +163,10 @@ def class_name(typed: str, classes: Collection[str]) -> str:
 def _names(keys: Mapping[int, str], contents: Contents, history: History) -> dict[int, str]:
     """Return the id that each key stands for. Exact and known names, which are the rule, need no search."""
     names = dict(keys)
+    if contents.objects is not None:
+        found = contents.follow(plain := [re.sub(r"^(\./)+", "", key) for key in keys.values()])
+        names = {at: found.get(key, key) for at, key in zip(keys, plain, strict=True)}
+        keys = {at: key for at, key in keys.items() if not parsed_object(key)}
     unknown = {at for at, key in keys.items() if key not in contents.row_of and key not in history.images}
     if unknown:
         asked = [at for at, key in keys.items() if at in unknown or key in contents.row_of]

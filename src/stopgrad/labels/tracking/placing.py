@@ -4,6 +4,7 @@ from collections import Counter, defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
+from stopgrad.data.tiles.grid import file_of
 from stopgrad.data.usual_names import some
 from stopgrad.errors import UsageError
 from stopgrad.labels.interpreter import same
@@ -93,9 +94,14 @@ class Placer:
         """Find the image of each line."""
         self._find([line for line in lines if line.key in history.images], history)
         placed, ids = Placed(), self._contents.ids
+        replaced = (
+            self._replaced_scenes(history) if any(line.row >= 0 and line.at is None for line in lines) else ()
+        )
         for line in lines:
             named = self._named(line, history)
             row = self._rows[history.images[line.key]] if line.key in history.images else named
+            if line.key not in history.images and named is not None and file_of(ids[named]) in replaced:
+                row = None
             if row is None:
                 (placed.missing if named is None else placed.replaced).append(line)
                 continue
@@ -160,9 +166,23 @@ class Placer:
             history.bind(key, image)
             self._rows[image] = row
 
+    def _replaced_scenes(self, history: History) -> set[str]:
+        """Return the scenes with objects that show another picture than when the table was first read.
+
+        In a table of another form, keys are those of the present objects, and so are new with each mask.
+        """
+        contents = self._contents
+        if contents.objects is None or not history.images:
+            return set()
+        row_of = {file_of(name): row for name, row in contents.row_of.items()}
+        earlier = {file_of(image.name): image for image in history.images.values()}
+        return {one for one in row_of.keys() & earlier if not contents.is_same(row_of[one], earlier[one])}
+
     def _named(self, line: Line, history: History) -> int | None:
         """Return the image that has a line's name now."""
         row_of = self._contents.row_of
+        if self._contents.objects is not None:
+            return row_of.get(line.name)
         return row_of.get(line.name if line.name in row_of else history.names.get(line.key, ""))
 
     def _find(self, lines: Sequence[Line], history: History) -> None:

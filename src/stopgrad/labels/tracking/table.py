@@ -16,10 +16,11 @@ from pathlib import Path
 from stopgrad._utils.files import write_text
 from stopgrad.data.files.storage import Place, Stamp, exists, is_folder, resolved, stamp_of
 from stopgrad.data.settings import DataSettings
-from stopgrad.data.tiles.grid import parsed
+from stopgrad.data.tiles.grid import is_region, parsed_object
 from stopgrad.data.usual_names import counted, some
 from stopgrad.errors import ReadFailure, UsageError, first_line
 from stopgrad.labels.interpreter import LabelTable, same
+from stopgrad.labels.tables.label_table import about_segmentation
 from stopgrad.labels.tables.sheet import OF_MAPS, Sheet, as_text, csv_text, is_new
 from stopgrad.labels.tables.spreadsheet import GivenTable, clean
 from stopgrad.labels.tables.table_columns import heading
@@ -359,8 +360,8 @@ class Table:
         if not self._scope.writing:
             return None
         keys = [cells["id"] for cells in sheet.body().values() if cells["id"] and cells["label"]]
-        if settings.tile:
-            return sheet if all(map(parsed, keys)) else None  # a line may name a scene
+        if settings.has_scenes:
+            return sheet if all(map(is_region, keys)) else None  # a line may name a scene
         if all(key in contents.row_of for key in keys):
             return sheet
         folders = {folder for name in contents.ids for folder in name.split("/")[:-1]}
@@ -419,7 +420,15 @@ class Table:
 
     def _notes(self, placed: Placed, history: History) -> Iterator[str]:
         table = self.place.name
-        if missing := [line for line in placed.missing if line.label or not self._of_refit]:
+        missing = [line for line in placed.missing if line.label or not self._of_refit]
+        if self._scope.contents.objects is not None:
+            ids, lost = self._scope.contents.ids, [line for line in missing if parsed_object(line.key)]
+            missing = [line for line in missing if not parsed_object(line.key)]
+            kept = ((line, ids[row]) for row, own in placed.lines.items() for line in own if line.label)
+            changed = sum(not (line.key or now).endswith(now.rpartition("/")[2]) for line, now in kept)
+            if changed or any(line.label for line in lost):
+                yield f"{table}: {about_segmentation(changed, sum(bool(line.label) for line in lost))}"
+        if missing:
             names = (line.name if line.at is None else f"{line.key} (line {line.at + 1})" for line in missing)
             yield f"{table}: {counted(len(missing), 'row')} without a file: {some(names)}"
         if moved := sorted(line.key for line in placed.moved if line.label):

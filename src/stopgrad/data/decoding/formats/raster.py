@@ -179,6 +179,8 @@ class Raster:
     """For DICOM, hashes of the patient, the study and the series; 0 for those that the file lacks."""
     nodata: float | None = None
     """The value that marks missing pixels in the frames."""
+    finish: Callable[[Pixels], Pixels] | None = None
+    """A last step for the `pixels`, which leaves the values as they are."""
 
     def __post_init__(self) -> None:
         check_size(self.height, self.width, self.form.bands)
@@ -210,6 +212,8 @@ class Raster:
 
     def pixels(self, reading: Reading, on_loss: OnLoss | None = None) -> Pixels:
         """Return the image as uint8 (C, H, W). ``on_loss`` is told what the range of ``reading`` takes."""
+        if self.finish is not None:
+            return self.finish(replace(self, finish=None).pixels(reading, on_loss))
         if self._is_large(reading):
             return replace(self, frame=cache(self.frame))._in_strips(reading, on_loss)
         values, alpha = self.values(reading)

@@ -1,0 +1,1 @@
+"""Objects in whole images: the regions that masks, boxes or points mark, as a store of images."""

@@ -1,0 +1,154 @@
+"""From the index of a folder, and the files that ``--objects`` names, to its objects."""
+
+import math
+from collections.abc import Mapping
+from pathlib import Path
+
+import numpy as np
+
+from stopgrad._utils.progress import phase
+from stopgrad.data.decoding.decode import UnreadableImage
+from stopgrad.data.files.caches.file_checks import Checks, read_cache, write_cache
+from stopgrad.data.files.storage import exact_stamp, resolved
+from stopgrad.data.finding.folder_index import FolderIndex, kept_by_command
+from stopgrad.data.objects.formats import geojson, masks
+from stopgrad.data.objects.outlines import Outlines
+from stopgrad.data.objects.pairing import Sources
+from stopgrad.data.objects.scenes import Scenes
+from stopgrad.data.objects.store import Objects, places_of
+from stopgrad.data.settings import DataSettings
+from stopgrad.data.skipped import Skipped
+from stopgrad.data.tiles._resolution import side_in, usual_pixel_size
+from stopgrad.data.tiles.cutting import grounds_of
+from stopgrad.data.tiles.scan import paths_of
+from stopgrad.data.tiles.scene import Scene, version_of
+from stopgrad.data.usual_names import counted, some
+from stopgrad.errors import ReadFailure, UsageError
+
+AROUND = 2.5
+"""The side of a window, as a multiple of the usual object's."""
+SMALLEST, FOR_POINTS = 32, 128
+"""The least side of a window, and the largest that the distances between points can give."""
+_FINE = 1000
+
+
+def find_objects(
+    index: FolderIndex, sources: Sources, settings: DataSettings
+) -> tuple[Objects, Checks, list[Skipped], list[str]]:
+    """Read the objects of a folder. Return them, their sizes and forms, what is left out, and notes.
+
+    Raises:
+        UsageError: if a file is damaged or does not fit its image, or there is no object.
+    """
+    if settings.pillow_only:
+        raise UsageError("--objects: a run from before version 0.3 (data.decoder=1) takes none; adapt again")
+    scenes, skipped = _scenes(index, sources, settings)
+    kept, key = kept_by_command(), ("objects", str(index.store.root), settings.objects, *scenes.grounds)
+    if (found := kept.get(key)) is None:
+        found = kept[key] = _read(sources, scenes)
+    distinct = {scene: _in_order(own) for scene, own in sorted(found.items()) if len(own.names)}
+    if not distinct:
+        why = "all lie outside their images" if any(own.outside for own in found.values()) else "it has none"
+        raise UsageError(f"--objects {settings.objects}: no object in these images; {why}")
+    objects = Objects(scenes, sources, distinct, settings.window or _window(distinct, scenes))
+    forms, sides = index.checks.forms.copy(), np.full(len(objects), objects.size)
+    forms[list(distinct)] = objects.forms
+    checks = Checks(sides, sides.copy())
+    checks.forms, checks.groups = forms[objects.scene], index.checks.groups[objects.scene]
+    return objects, checks, skipped, _notes(found, distinct, scenes)
+
+
+def _scenes(index: FolderIndex, sources: Sources, settings: DataSettings) -> tuple[Scenes, list[Skipped]]:
+    files, skipped = index.store, list[Skipped]()
+    grounds, sides = grounds_of(files, sources.scenes, skipped), np.zeros((len(files), 2), np.int64)
+    if settings.pixel_size is None:
+        settings = settings.but(pixel_size=usual_pixel_size(grounds.values()))
+    for row, ground in list(grounds.items()):
+        try:
+            side_in(ground, _FINE, settings.pixel_size)
+            scene = Scene(paths := paths_of(files, row), list(map(version_of, paths)), SMALLEST)
+            sides[row] = scene.height, scene.width
+        except UnreadableImage as error:
+            skipped.append(Skipped(files.name(row), str(error)))
+            del grounds[row]
+    return Scenes(files, grounds, sides, settings), skipped
+
+
+def _read(sources: Sources, scenes: Scenes) -> dict[int, Outlines]:
+    """Return the objects of each scene that a file is about."""
+    found, told_by = dict[int, Outlines](), dict[int, Path]()
+    with phase("Reading the objects", len(sources.files), kept=False) as going:
+        for file, paired in sources.files.items():
+            own = _of_file(file, paired, sources, scenes) if paired < 0 or paired in scenes.grounds else {}
+            for scene in own:
+                if told_by.setdefault(scene, file) != file:
+                    name = scenes.files.name(scene)
+                    raise UsageError(f"--objects: {told_by[scene]} and {file} both have {name}; name one")
+            found |= own
+            going.advance()
+    try:
+        if not found:
+            raise UsageError(f"names none of the images, such as {scenes.files.name(sources.scenes[0])}")
+        if sources.format is masks:
+            masks.check_numbered(found)
+    except UsageError as error:
+        raise UsageError(f"--objects {scenes.settings.objects}: {error}") from error
+    return found
+
+
+def _of_file(file: Path, scene: int, sources: Sources, scenes: Scenes) -> dict[int, Outlines]:
+    """Read one file. The user's cache keeps what is slow to read, and is about one scene."""
+    is_kept = sources.format in (masks, geojson)
+    try:
+        key, stamp = str(resolved(file)), f"{exact_stamp(file)} {scenes.sides[scene]}"
+        if is_kept and str((known := read_cache("objects", key)).pop("version", "")) == stamp:
+            return {scene: Outlines(**known)._replace(outside=int(known["outside"]))}
+        found: dict[int, Outlines] = sources.format.read(file, scenes, scene)
+    except ReadFailure:
+        raise
+    except (UsageError, PermissionError, FileNotFoundError) as error:
+        raise UsageError(f"{file}: {getattr(error, 'strerror', error)}") from error
+    if is_kept:
+        columns = {name: np.asarray(value) for name, value in found[scene]._asdict().items()}
+        write_cache("objects", key, columns | {"version": np.array(stamp)})
+    return found
+
+
+def _in_order(outlines: Outlines) -> Outlines:
+    """Sort objects from the top, whatever their numbers. Of several in one place, the first is kept."""
+    return outlines.take(np.unique(places_of(outlines)[:, [1, 0, 2, 3, 4]], axis=0, return_index=True)[1])
+
+
+def _window(found: Mapping[int, Outlines], scenes: Scenes) -> int:
+    """Choose the side of the windows by the sizes of the objects, or by the distances between points."""
+    from scipy.spatial import KDTree  # here, because it would delay every command
+
+    scale = {at: _FINE / side_in(scenes.grounds[at], _FINE, scenes.settings.pixel_size) for at in found}
+    extents = np.concatenate([scale[at] * places_of(own)[:, 2:4].max(1) for at, own in found.items()])
+    if len(sized := extents[extents > 0]):
+        side = max(AROUND * np.median(sized), AROUND / 2 * np.quantile(sized, 0.9))
+    else:
+        points = {at: own.boxes[:, :2] for at, own in found.items()}
+        nearest = [scale[at] * KDTree(own).query(own, [2])[0] for at, own in points.items()]
+        side = min(AROUND * np.median(np.concatenate(nearest)), FOR_POINTS)
+    return min(max(8 * math.ceil(side / 8), SMALLEST), 8192)
+
+
+def _notes(found: Mapping[int, Outlines], used: Mapping[int, Outlines], scenes: Scenes) -> list[str]:
+    name, notes = scenes.files.name, []
+    kinds = {
+        "not found in --objects": [at for at in scenes.grounds if at not in found],
+        "without any object": [at for at in found if at not in used],
+    }
+    for kind, own in kinds.items():
+        notes += [f"{counted(len(own))} {kind}: {some(map(name, own))}"] if own else []
+    counts = {
+        "outside the image, or without an area": {at: own.outside for at, own in found.items()},
+        "in the very place of another": {
+            at: len(found[at].names) - len(own.names) for at, own in used.items()
+        },
+    }
+    for kind, of_scenes in counts.items():
+        if where := [name(at) for at, count in of_scenes.items() if count]:
+            notes.append(f"left out: {counted(sum(of_scenes.values()), 'object')} {kind}, in {some(where)}")
+    return notes

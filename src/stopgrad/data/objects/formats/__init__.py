@@ -1,0 +1,1 @@
+"""The files that say where objects are. Each module reads a format, and writes it again with our classes."""

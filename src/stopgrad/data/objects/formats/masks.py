@@ -1,0 +1,122 @@
+"""Label images, in which each object has a number of its own and 0 is the background."""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
+from pathlib import Path
+
+import numpy as np
+
+from stopgrad.data.decoding.decode import UnreadableImage, decoding
+from stopgrad.data.decoding.failures import watched
+from stopgrad.data.decoding.formats.pillow import pillow
+from stopgrad.data.decoding.formats.raster import Values, library
+from stopgrad.data.objects.outlines import Outlines, painted, runs_in, spans
+from stopgrad.data.objects.scenes import Scenes
+from stopgrad.data.tiles._ground import SOFTWARE
+from stopgrad.data.tiles.scene import version_of, windows_of
+from stopgrad.errors import UsageError
+
+SUFFIXES = (".png", ".tif", ".tiff", ".npy")
+OF_CELLPOSE = "_seg.npy"
+_AT_ONCE, _TILE, _LOOKED_AT = 1 << 23, 256, 32
+"""Pixels that are read at once, the side of a written tile, and the objects whose pieces are counted."""
+_NUMBERED = "each object needs a whole number of its own, and the background 0"
+
+
+def read(file: Path, scenes: Scenes, scene: int) -> dict[int, Outlines]:
+    """Read a mask strip by strip, so it may be as large as a slide."""
+    if is_pickle(file):
+        raise UsageError(
+            "is a pickle, which could run code; let Cellpose save its masks with --save_png or --save_tif"
+        )
+    ids, runs = [], []
+    try:
+        height, width, rows_of = _opened(str(file))
+        scenes.check_size(scene, height, width)
+        for top in range(0, height, step := max(1, _AT_ONCE // width)):
+            own, found = runs_in(_one_band(rows_of(range(top, min(top + step, height)))))
+            found[:, 0] += top
+            ids.append(_whole(own))
+            runs.append(found)
+    except UnreadableImage as error:
+        raise UsageError(str(error)) from error
+    return {scene: Outlines.of_runs(np.concatenate(ids), np.concatenate(runs))}
+
+
+def is_pickle(file: Path) -> bool:
+    """Whether a file is what Cellpose saves for its own window. Only the header is read."""
+    if not file.name.endswith(OF_CELLPOSE):
+        return False
+    with file.open("rb") as stream:
+        return b"'|O'" in stream.read(256)
+
+
+def _opened(path: str) -> tuple[int, int, Callable[[range], Values]]:
+    """Return height and width, and a function that reads some rows as (C, H, W)."""
+    if path.lower().endswith(".png"):  # the colours of a palette are not the ids
+        with decoding(path), watched(path) as file, pillow().open(file, formats=["PNG"]) as image:
+            bands = np.atleast_3d(np.asarray(image)).transpose(2, 0, 1)
+        return *bands.shape[1:], lambda rows: bands[: 3 if len(bands) > 2 else 1, rows.start : rows.stop]
+    windows = windows_of(path, version_of(path))
+    if windows.form.frames > 1:
+        raise UsageError(f"has {windows.form.frames} slices or pages, but a mask must have one")
+
+    def rows_of(rows: range) -> Values:
+        with decoding(path), watched(path) as file:
+            return windows.read(file, 0, rows, range(windows.width))[: windows.form.bands]
+
+    return windows.height, windows.width, rows_of
+
+
+def _one_band(values: Values) -> Values:
+    if len(values) > 1 and (values != values[0]).any():
+        raise UsageError(f"has {len(values)} colours or bands, but a mask must have one; {_NUMBERED}")
+    return np.asarray(values[0])
+
+
+def _whole(ids: Values) -> Values:
+    if (is_wrong := ~np.isfinite(ids) | (ids < 0) | (ids != np.round(ids))).any():
+        raise UsageError(f"has the value {ids[is_wrong][0]:g}; {_NUMBERED}")
+    return ids if ids.dtype.kind in "iu" else ids.astype(np.int64)
+
+
+def check_numbered(found: Mapping[int, Outlines]) -> None:
+    """Raise `UsageError` if most objects are in several pieces, as in a mask of classes or of yes and no."""
+    from scipy.ndimage import label  # here, because it would delay every command
+
+    filled = [own for own in found.values() if len(own.names)]
+    pieces = []
+    for own in filled[:: 1 + len(filled) // _LOOKED_AT]:
+        for row in range(0, len(own.names), 1 + len(own.names) * min(len(filled), _LOOKED_AT) // _LOOKED_AT):
+            one = own.take(np.array([row]))
+            left, top, right, bottom = one.boxes[0].tolist()
+            pieces.append(label(painted(one.runs, bottom - top, right - left), np.ones((3, 3)))[1])
+    if pieces and np.median(pieces) >= 2:
+        raise UsageError(
+            f"most numbers mark several separate pieces, as classes would; {_NUMBERED} "
+            "(scipy.ndimage.label does this)"
+        )
+
+
+def write(
+    outlines: Outlines, values: Sequence[int], sides: Sequence[int], colours: Sequence[str], path: Path
+) -> None:
+    """Write a TIFF in which each object has its value, counted from 1. It shows in the ``colours``."""
+    kind, (height, width) = np.uint8 if len(colours) < 256 else np.uint16, sides
+    palette = np.zeros((3, np.iinfo(kind).max + 1), np.uint16)
+    palette[:, 1 : 1 + len(colours)] = 257 * np.array([[*bytes.fromhex(one[1:])] for one in colours]).T
+    runs = outlines.runs + np.repeat(outlines.boxes[:, [1, 0, 0]].astype(np.int32), outlines.counts, 0)
+    order = np.argsort(runs[:, 0], kind="stable")
+    tiles = partial(_tiles, runs[order], np.repeat(np.array(values, kind), outlines.counts)[order])
+    library("tifffile").imwrite(
+        path, tiles(height, width), shape=(height, width), dtype=kind, tile=(_TILE, _TILE),
+        compression="zlib", photometric="palette", colormap=palette, software=SOFTWARE, metadata=None,
+    )  # fmt: skip
+
+
+def _tiles(runs: Values, values: Values, height: int, width: int) -> Iterator[Values]:
+    for top in range(0, height, _TILE):
+        own = slice(*runs[:, 0].searchsorted([top, top + _TILE]))
+        strip, (rows, starts, ends) = np.zeros(_TILE * width, values.dtype), runs[own].astype(np.int64).T
+        strip[spans((rows - top) * width + starts, ends - starts)] = np.repeat(values[own], ends - starts)
+        yield from (strip.reshape(_TILE, width)[:, left : left + _TILE] for left in range(0, width, _TILE))

@@ -1,0 +1,155 @@
+"""Which files below ``--objects`` say where the objects are, and which image each belongs to."""
+
+import os
+import re
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path, PurePosixPath
+from types import ModuleType
+from typing import NamedTuple
+
+from stopgrad._utils.paths import is_url
+from stopgrad.data.files.stores import Files
+from stopgrad.data.finding.folder_files import NO_INPUT
+from stopgrad.data.objects.formats import coco, geojson, masks, tables, voc, yolo
+from stopgrad.data.tiles.scan import paths_of
+from stopgrad.data.usual_names import composed, some
+from stopgrad.errors import UsageError
+from stopgrad.labels.folders.folder_layout import is_called_mask
+from stopgrad.labels.shapes.vector_files import is_vector_file
+
+FORMATS = (masks, geojson, voc, yolo, coco, tables)
+"""If a folder has several kinds of files for its images, the first of these is read."""
+NO_SCENE = -1
+_ENDING = re.compile(
+    r"[-_. ]+(cp_masks|masks?|labels?|seg|segmentation|gt|objects|detections|annotations?|boxes|points)$"
+)
+_WORDS = re.compile(r"(?=[-_. ][^\W\d_]{3,}([-_. ]+[^\W\d_]+)*$)")
+"""The places where a further ending may begin, such as ``_nuclei``. A number would name another image."""
+
+
+class Sources(NamedTuple):
+    """The ``format`` of some ``files``, each with its scene or `NO_SCENE`, and the rows that are scenes."""
+
+    format: ModuleType
+    place: Path
+    files: dict[Path, int]
+    scenes: list[int]
+
+
+def find_sources(named: str, files: Files, rows: Sequence[int]) -> Sources:
+    """Find the files of the objects for the images ``rows``, some of which may be their masks.
+
+    Raises:
+        UsageError: if there are none, or it is not clear which image one belongs to.
+    """
+    if is_url(named):
+        raise UsageError("--objects: must be on this machine; copy these files, the images may stay")
+    if not (place := Path(os.path.expanduser(named))).exists():
+        raise UsageError(f"--objects {named}: no such file or folder")
+    found = defaultdict[ModuleType, list[Path]](list)
+    for file in _files_in(place):
+        if kind := _format_of(file):
+            found[kind].append(file)
+    own = {row: _real(files.open(row)) for row in rows}
+    for kind in (kind for kind in FORMATS if kind in found):
+        if kind is masks:
+            listed, scenes = _masks_and_scenes(found[kind], own, _real(place), _real(files.place))
+        else:
+            listed, scenes = found[kind], list(rows)
+        paired = _paired(listed, files, scenes)
+        if place.is_file() and not paired and scenes:
+            if len(scenes) == 1 or kind in (coco, tables, yolo):
+                kind = tables if kind is yolo and len(scenes) > 1 else kind
+                paired = {place: scenes[0] if len(scenes) == 1 else NO_SCENE}
+        elif kind is coco and not paired:
+            paired = dict.fromkeys(listed, NO_SCENE)
+        if paired:
+            return Sources(kind, place, paired, scenes)
+    example = PurePosixPath(files.name(rows[0])).stem
+    raise UsageError(
+        f"--objects {named}: found no objects for these images; name a table or a COCO file, or a folder "
+        f"with a file for each image, such as {example}_masks.png, {example}.txt, .xml or .geojson"
+    )
+
+
+def _files_in(place: Path) -> Iterator[Path]:
+    if not place.is_dir():
+        yield place
+    for folder, below, names in os.walk(place):
+        below[:] = sorted(
+            name for name in below if not name.startswith(".") and not Path(folder, name, NO_INPUT).exists()
+        )
+        yield from (Path(folder, name) for name in sorted(names) if not name.startswith("."))
+
+
+def _format_of(file: Path) -> ModuleType | None:
+    if (suffix := file.suffix.lower()) in coco.SUFFIXES and is_vector_file(file):
+        return geojson
+    return next((kind for kind in FORMATS if suffix in kind.SUFFIXES), None)
+
+
+def _real(path: str | Path) -> Path:
+    """Resolve the folders of a path. The file itself may be a link to one of another name."""
+    folder, name = (path, "") if os.path.isdir(path) else os.path.split(path)
+    return Path(os.path.realpath(folder), name)
+
+
+def _masks_and_scenes(
+    found: Sequence[Path], images: Mapping[int, Path], place: Path, root: Path
+) -> tuple[list[Path], list[int]]:
+    """Tell masks from images. Among these, a mask has such a name, or lies in the folder that was named."""
+    inside = {row for row, image in images.items() if image.is_relative_to(place)}
+    named = {row for row in inside if is_called_mask(images[row].name)}
+    is_apart = place != root and place.is_relative_to(root) and len(inside) < len(images)
+    if not is_apart or 2 * len(named) >= len(inside) > len(named):
+        inside = named
+    taken = {image for row, image in images.items() if row not in inside}
+    listed = [file for file in found if _real(file) not in taken]
+    readable = [file for file in listed if not masks.is_pickle(file)]
+    return readable or listed, [row for row in images if row not in inside]
+
+
+def _paired(found: Sequence[Path], files: Files, scenes: Sequence[int]) -> dict[Path, int]:
+    """Pair files with scenes by their names, and if these repeat, by their folders."""
+    by_name, by_start = defaultdict[str, set[int]](set), defaultdict[str, set[int]](set)
+    for scene in scenes:
+        for name in (_plain(Path(path).name) for path in paths_of(files, scene)):
+            stem = os.path.splitext(name)[0]
+            for one in (name, stem, stem.removesuffix(".ome")):
+                by_name[one].add(scene)
+            by_start[re.sub(r"[-_. ][^\W\d_]+$", "", stem)].add(scene)
+    claims = defaultdict[int, list[tuple[tuple[int, int], Path]]](list)
+    for file in found:
+        stem = _plain(file.stem)
+        bare = _ENDING.sub("", stem)
+        shorter = [by_name.get(stem[: end.start()]) for end in _WORDS.finditer(stem)]
+        ways = [by_name.get(stem) or by_name.get(bare), by_start.get(bare), *reversed(shorter)]
+        if (way := next((number for number, own in enumerate(ways) if own), None)) is None:
+            continue
+        ranked = sorted((_likeness(file, files.open(scene)), scene) for scene in ways[way] or ())
+        if len(ranked) > 1 and ranked[-1][0] == ranked[-2][0]:
+            raise UsageError(
+                f"{file}: may belong to {files.name(ranked[-2][1])} or to {files.name(ranked[-1][1])}; give "
+                "it the name and the subfolders of its image"
+            )
+        claims[ranked[-1][1]].append(((-min(way, 2), ranked[-1][0]), file))
+    paired = {}
+    for scene, own in sorted(claims.items()):
+        if len(best := [file for rank, file in own if rank == max(own)[0]]) > 1:
+            raise UsageError(
+                f"--objects: {files.name(scene)} has several files ({some(map(str, best))}); name a folder "
+                "that has only one kind"
+            )
+        paired[best[0]] = scene
+    return paired
+
+
+def _plain(name: str) -> str:
+    return composed(name).casefold()
+
+
+def _likeness(file: Path, image: str) -> int:
+    """Count the names of folders that two paths have in common."""
+    own, other = (Counter(map(_plain, Path(os.path.abspath(path)).parts[:-1])) for path in (file, image))
+    return (own & other).total()

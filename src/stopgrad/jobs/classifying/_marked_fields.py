@@ -1,0 +1,74 @@
+"""Draw a scene with the outline of each object in the colour of its class."""
+
+import hashlib
+import io
+from collections import defaultdict
+from collections.abc import Sequence
+from pathlib import Path
+
+import numpy as np
+import torch
+from PIL import Image
+
+from stopgrad._utils.files import whole_file
+from stopgrad.classifiers.labels import Ints
+from stopgrad.data.decoding.decode import UnreadableImage, read_image
+from stopgrad.data.decoding.reading import Reading
+from stopgrad.data.objects.store import Objects
+from stopgrad.data.thumbnails import as_picture
+from stopgrad.data.tiles.grid import corners
+from stopgrad.data.tiles.scan import paths_of
+from stopgrad.data.tiles.scene import Scene, version_of
+
+_BLOCK, _CORNERS, _SMALLEST = 4096, 10, 4
+"""The side that is read at once, the most corners on one side of an outline, and the extent in the picture
+below which an object is a dot."""
+
+
+def field_jpeg(objects: Objects, row: int, reading: Reading, size: tuple[int, int], folder: Path) -> bytes:
+    """Return a JPEG of the scene of an object, with this width and height. It is kept in ``folder``."""
+    scene = int(objects.scene[row])
+    described = repr((size, reading)).encode() + objects.identity(scene, by_content=False)
+    if (kept := folder / f"{hashlib.sha256(described).hexdigest()[:32]}.overview").is_file():
+        return kept.read_bytes()
+    paths, whole = paths_of(objects.files, scene), Image.new("RGB", size, "white")
+    blocks = Scene(paths, list(map(version_of, paths)), _BLOCK)
+    scale = np.divide(size, (blocks.width, blocks.height))
+    for corner in corners(blocks.height, blocks.width, _BLOCK):
+        try:
+            picture = as_picture(torch.from_numpy(read_image(blocks.tile(*corner.tolist()), reading)))
+        except UnreadableImage:  # its objects were reported
+            continue
+        start, end = (np.rint(scale * one).astype(int) for one in (corner, corner + picture.size))
+        shown = (end - start).clip(1).tolist()
+        whole.paste(picture.resize(shown, Image.Resampling.BICUBIC, reducing_gap=2), tuple(start.tolist()))
+    whole.save(stream := io.BytesIO(), "JPEG", quality=85)
+    with whole_file(kept) as temporary:
+        temporary.write_bytes(stream.getvalue())
+    return stream.getvalue()
+
+
+def object_paths(objects: Objects, rows: Ints, kinds: Sequence[int], scale: float) -> dict[int, str]:
+    """Return an SVG path for each class, in the scene's pixels. The rarest comes last, and so lies on top."""
+    paths = defaultdict[int, list[str]](list)
+    for row, kind in zip(rows.tolist(), kinds, strict=True):
+        x, y, width, height, area = objects.places[row].tolist()
+        if not width:
+            arm = max(1, round(_SMALLEST / scale))
+            paths[kind].append(f"M{x - arm} {y}h{2 * arm}M{x} {y - arm}v{2 * arm}")
+        elif max(width, height) * scale < _SMALLEST:
+            paths[kind].append(f"M{x + width // 2} {y + height // 2}z")
+        elif not area:
+            paths[kind].append(f"M{x} {y}h{width}v{height}h-{width}z")
+        else:
+            paths[kind].append(_outline(objects.inside(row), x, y))
+    return {kind: "".join(own) for kind, own in sorted(paths.items(), key=lambda pair: -len(pair[1]))}
+
+
+def _outline(inside: np.ndarray, x: int, y: int) -> str:
+    """Return a polygon through the ends of some rows of an object."""
+    rows = np.flatnonzero(inside.any(1))
+    rows = rows[np.unique(np.linspace(0, len(rows) - 1, _CORNERS).round().astype(int))]
+    left, right = inside[rows].argmax(1), inside.shape[1] - inside[rows, ::-1].argmax(1)
+    points = zip((x + np.r_[left, right[::-1]]).tolist(), (y + np.r_[rows, rows[::-1]]).tolist(), strict=True)
+    return "M" + " ".join(f"{across} {down}.5" for across, down in points) + "z"

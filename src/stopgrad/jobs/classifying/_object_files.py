@@ -1,0 +1,93 @@
+"""Write the classes of objects in the format that they came in, into a folder beside the table."""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from stopgrad.data.files.storage import Place, check_writable, resolved
+from stopgrad.data.finding.folder_files import NO_INPUT
+from stopgrad.data.objects.formats import masks, tables, yolo
+from stopgrad.data.objects.store import Objects
+from stopgrad.data.sources import Part
+from stopgrad.errors import UsageError
+from stopgrad.jobs.classifying.class_maps import by_scene
+from stopgrad.jobs.tables import remove_result, replace_result, write_table
+
+Writer = Callable[[Path], None]
+
+
+def folder_for(table: Place) -> Place:
+    """Return the folder for the objects of a table."""
+    return table.with_name(f"{table.stem}-objects")
+
+
+def check_objects(table: Place, objects: Objects) -> None:
+    """Raise `UsageError` now if the results would replace what the objects were read from."""
+    own = {resolved(file) for file in objects.sources.files}
+    if resolved(table) in own or any(resolved(folder_for(table)) in file.parents for file in own):
+        raise UsageError(f"--out {table}: this would replace the files of --objects; choose another name")
+    if objects.sources.format is not tables:
+        check_writable(folder_for(table) / "objects")
+
+
+def write_objects(
+    table: Place, part: Part, columns: Mapping[str, Sequence[Any]], colours: Mapping[str, str]
+) -> list[str]:
+    """Write a file for each that has objects, and remove earlier ones. Return notes.
+
+    Objects from a table need none, since the table of classes has their positions.
+    """
+    folder, objects, notes, written = folder_for(table), part.store, [], set()
+    if isinstance(objects, Objects) and colours and objects.sources.format is not tables:
+        if isinstance(folder, Path):
+            folder.mkdir(parents=True, exist_ok=True)
+            (folder / NO_INPUT).touch()
+        for name, write in _files(objects, part, columns, colours):
+            notes += replace_result(folder / name, write)
+            written.add(folder / name)
+        kind = "as class images" if objects.sources.format is masks else "in the format of --objects"
+        notes.append(f"the classes are also in {folder}, {kind}")
+    for earlier in (
+        sorted(folder.rglob("[!.]*")) if isinstance(folder, Path) and (folder / NO_INPUT).exists() else ()
+    ):
+        if earlier not in written and earlier.is_file():
+            remove_result(earlier)
+    return notes
+
+
+def _files(
+    objects: Objects, part: Part, columns: Mapping[str, Sequence[Any]], colours: Mapping[str, str]
+) -> Iterator[tuple[str, Writer]]:
+    """Yield the path of each file below the folder, and the function that writes it."""
+    sources, rows = objects.sources, np.fromiter(map(part.row, range(len(part))), np.int64)
+    names = sorted(colours)
+    if sources.format is masks:
+        palette, value_of = [colours[name] for name in names], {name: at for at, name in enumerate(names, 1)}
+        for scene, own in by_scene(objects, rows):
+            values, sides = [value_of[columns["class"][at]] for at in own], objects.sides[scene].tolist()
+            write = partial(masks.write, objects.outlines(rows[own]), values, sides, palette)
+            yield f"{objects.files.paths[scene]}_classes.tif", write
+        legend = {"value": list(value_of.values()), "class": names}
+        yield "classes.csv", partial(write_table, columns=legend)
+        return
+    keys = (
+        (scene, objects.own_ids[row])
+        for scene, row in zip(objects.scene[rows].tolist(), rows.tolist(), strict=True)
+    )
+    classes = dict(zip(keys, zip(columns["class"], columns["confidence"], strict=True), strict=True))
+    for file, scene in sources.files.items():
+        name = file.relative_to(sources.place).as_posix() if file != sources.place else file.name
+        if scene < 0 or scene in objects.scenes.grounds:
+            yield name, _of_text(sources.format.rewritten(file, objects.scenes, scene, classes, names))
+    if sources.format is yolo:
+        yield "classes.txt", _of_text("".join(f"{name}\n" for name in names))
+
+
+def _of_text(text: str) -> Writer:
+    def write(path: Path) -> None:
+        path.write_bytes(text.encode("utf-8", "backslashreplace"))
+
+    return write
