@@ -88,6 +88,7 @@ nav:
       - tutorials/methods.ipynb
       - tutorials/collapse.ipynb
       - guides/pretrain.md
+      - guides/sweep.md
       - guides/your_loop.md
       - guides/diagnosis.md
       - guides/machines.md

@@ -22,6 +22,7 @@ from .jobs.classifying.classify import classify as classify
 from .jobs.duplicates.duplicates import duplicates as duplicates
 from .jobs.labelling.suggest import suggest as suggest
 from .jobs.searching import search as search
+from .lab.sweeps.job import sweep as sweep
 from .methods.distances import cosine as cosine
 from .methods.distances import euclidean as euclidean
 from .methods.distances import squared_l2 as squared_l2

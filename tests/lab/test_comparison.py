@@ -18,6 +18,7 @@ from stopgrad.lab.ledger.scale import SCALES
 from stopgrad.lab.ledger.schema import ONLY_SPEED, Result
 from stopgrad.lab.ledger.training import Training
 from stopgrad.lab.page import comparison as shown
+from stopgrad.lab.sweeps import tables
 from stopgrad.networks.convnets import WIDTHS
 from stopgrad.training.trainer import Diverged
 
@@ -172,7 +173,7 @@ def test_a_failed_seed_is_never_left_out_of_a_mean(store):
     assert byol == ("BYOL", "2", rate, "-", "40.0 ± 28.3", "70.0 ± 0.0", "26", "40")
     assert simsiam == ("SimSiam", "1 of 2", rate, "-", "60.0", "70.0", "50", "40")
     assert raft[3:] == ("-", "-", "-", "-", "-")
-    assert shown.failures(table.lines(store)) == [
+    assert tables.failures(table.lines(store)) == [
         "BYOL collapsed with seed 2, which is in its mean.",
         "RAFT diverged with seed 2.",
     ]
@@ -197,7 +198,7 @@ def test_uneven_classes_and_copies_do_not_flatter(store):
     jobs = {job.name: job for job in table.long_runs(store).values()}
     store.put(jobs["byol, seed 1"].trial, Result(numbers), 1.0)
     assert shown.cells(line_of(table, store, "byol"))[4:6] == ("50.0", "55.0")
-    uneven, copies = shown.cautions(table.lines(store), {})
+    uneven, copies = tables.cautions(table.lines(store), {})
     assert "balanced" in uneven
     assert "17 of 200" in copies
 

@@ -31,6 +31,7 @@ from stopgrad.cli import (
     search,
     selftest,
     settings,
+    sweep,
     theory,
 )
 from stopgrad.cli.overview import INTRODUCTION, CommandsByTask
@@ -46,7 +47,7 @@ app = typer.Typer(
     help=INTRODUCTION,
 )
 for command in (
-    adapt, refit, finetune, label, classify, search, duplicates, pretrain, probe, embed,
+    adapt, refit, finetune, label, classify, search, duplicates, pretrain, sweep, probe, embed,
     export, compare, diagnose, selftest, methods, cite, settings, reproduce, explore,
 ):  # fmt: skip
     app.add_typer(command.app)

@@ -13,6 +13,7 @@ from stopgrad.lab.ledger.runner import Finished, Job
 from stopgrad.lab.ledger.store import RUNS, TrialStore
 from stopgrad.lab.ledger.table_images import TableImages
 from stopgrad.lab.page import comparison as shown
+from stopgrad.lab.sweeps import tables
 
 
 def announce(images: TableImages, store: TrialStore) -> None:
@@ -28,14 +29,7 @@ def run_rounds(
     comparison: Comparison, store: TrialStore, run: Callable[[Mapping[str, Job]], Finished]
 ) -> Finished:
     """Run the short trials, and then the long ones of each method whose learning rate they have chosen."""
-    short = run(comparison.search())
-    long = run(comparison.long_runs(store))
-    return Finished(
-        short.jobs | long.jobs,
-        short.reused | long.reused,
-        short.attempts | long.attempts,
-        short.older | long.older,
-    )
+    return run(comparison.search()) | run(comparison.long_runs(store))
 
 
 def print_table(
@@ -43,17 +37,19 @@ def print_table(
 ) -> None:
     """Print the table, and write its picture into the store. ``read`` and ``counts`` go into the JSON."""
     picture = _write_picture(lines, store)
-    cautions = shown.cautions(lines, read)
+    cautions = tables.cautions(lines, read)
+    notes = [*cautions, *tables.failures(lines), *shown.edges(lines)]
+    files = {} if picture is None else tables.Table(lines).write(picture.parent, store, notes)
     if as_json:
         methods = [shown.to_dict(line) for line in lines]
-        images = {"read": read, "cautions": cautions}
+        images = {"read": read, "cautions": cautions, "files": files}
         show({**counts, "methods": methods, "picture": picture and str(picture), **images}, True, [])
         return
     console().print(table(shown.HEAD, [shown.cells(line) for line in lines]))
-    sentences = [shown.LEGEND, *cautions, *shown.failures(lines), *shown.edges(lines)]
-    sentences += shown.processors(lines)
+    sentences = [shown.LEGEND, *notes, *shown.processors(lines)]
     if picture is not None:
         sentences.append(f"Open {picture} to see the accuracy during the training.")
+        sentences.append(f"Beside it are {', '.join(Path(path).name for path in files.values())}.")
     for sentence in sentences:
         console().print(sentence, markup=False, highlight=False, soft_wrap=True)
 

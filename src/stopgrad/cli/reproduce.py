@@ -1,13 +1,13 @@
 """The reproduce command, which tests the papers' claims."""
 
 import math
-import time
 from functools import partial, reduce
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, NamedTuple
 
 import typer
 
+from stopgrad.cli import _trials
 from stopgrad.cli.output import Json, console, show, table
 from stopgrad.errors import UsageError, unknown
 
@@ -49,13 +49,7 @@ def reproduce(
             "for several. They start seed by seed, in this order. --plan shows their names.",
         ),
     ] = None,
-    start_within: Annotated[
-        str | None,
-        typer.Option(
-            metavar="TIME",
-            help="Start no trial after this time, such as 90s, 20m or 2h. Running trials are finished.",
-        ),
-    ] = None,
+    start_within: _trials.StartWithin = None,
     jobs: Annotated[
         int | None,
         typer.Option(
@@ -64,7 +58,7 @@ def reproduce(
             "or up to four if they are small; 1 without a GPU and for 'headlines'.",
         ),
     ] = None,
-    executor: Annotated[str, typer.Option(help="What runs the trials: processes or ray.")] = "processes",
+    executor: _trials.Executor = "processes",
     quick: Annotated[
         bool,
         typer.Option(
@@ -94,13 +88,7 @@ def reproduce(
         Path | None,
         typer.Option(help="Folder for the results of `stopgrad reproduce`. Default: results/ledger."),
     ] = None,
-    repeat_older: Annotated[
-        bool,
-        typer.Option(
-            "--repeat-older",
-            help="Also run the stored trials that another version of the code, Python or PyTorch made.",
-        ),
-    ] = False,
+    repeat_older: _trials.RepeatOlder = False,
     changes: Annotated[
         list[str] | None,
         typer.Option(
@@ -204,11 +192,10 @@ def reproduce(
             deadline=deadline,
         )
     rows = [read_row(experiment, results, seeds=seeds, quick=quick) for experiment in chosen]
-    counts = _counts_after(done)
-    runs = _runs(done, results)
+    counts, runs = {**done.counts(), "failed": done.failed}, done.runs(results)
     if as_json:
         experiments = [row.to_dict() | _outlook(row) for row in rows]
-        said = {**counts, "failed": done.failed, "runs": runs, "set": changes or []}
+        said = {**counts, "runs": runs, "set": changes or []}
         show({**said, "experiments": experiments}, True, [])
     else:
         for name, folder in runs.items():
@@ -216,7 +203,8 @@ def reproduce(
         for row in rows:
             if row.experiment.linear is not None and row.finished:
                 _print_accuracies(row)
-        _print(rows, counts, done.failed)
+        _print(rows)
+        _trials.print_end(counts)
         if changes:
             console().print(f"These verdicts are for changed settings: {', '.join(changes)}", markup=False)
     if done.failed:
@@ -236,13 +224,9 @@ def _deadline(start_within: str | None) -> float:
     """Return the `time.monotonic` after which no trial starts."""
     if start_within is None:
         return math.inf
-    now = time.monotonic()
-    from stopgrad.runs.time_limit import seconds_of
+    from stopgrad.lab.ledger.runner import deadline_of
 
-    try:
-        return now + seconds_of(start_within)
-    except UsageError as error:
-        raise UsageError(str(error).replace("--time", "--start-within", 1)) from None
+    return deadline_of(start_within)
 
 
 def _scale_of_table(scale: str | None, data_dir: Path | None, download: bool, changes: list[str]) -> "Scale":
@@ -285,14 +269,12 @@ def _table(
             repeat_older=where.repeat_older, check=images.check, deadline=where.deadline,
         )  # fmt: skip
         done = run_rounds(comparison, store, run)
-    counts = _counts_after(done)
-    said = {**counts, "failed": done.failed, "runs": _runs(done, store), "set": changes}
+    said = {**done.counts(), "failed": done.failed, "runs": done.runs(store), "set": changes}
     print_table(comparison.lines(store), images.read, store, said, as_json)
     if not as_json:
         if changes:
             console().print(f"This table is for changed settings: {', '.join(changes)}", markup=False)
-        _print_failed(done.failed)
-        _summary(counts, f"{counts['ran']} run now")
+        _trials.print_end(said)
     if done.failed:
         raise typer.Exit(1)
 
@@ -341,16 +323,6 @@ def _pack(store: Path | None, as_json: bool) -> None:
     show({"packed": count}, as_json, [f"{count} trials packed"])
 
 
-def _runs(done: "Finished", store: "TrialStore") -> dict[str, str]:
-    """Return name of a trial -> folder of its run, for those that the store has kept."""
-    found = {}
-    for job in done.jobs.values():
-        record = store.get(job.trial, job.measures)
-        if record is not None and (folder := store.run_of(record)):
-            found[job.name] = str(folder)
-    return found
-
-
 def _scale(
     name: str | None, data_dir: Path | None, download: bool, quick: bool, changes: list[str]
 ) -> "Scale | None":
@@ -384,44 +356,19 @@ def _list(experiments: "list[Experiment]", as_json: bool) -> None:
         console().print("Each arm is trained once for each seed. A dash: the time has not been measured.")
 
 
-def _counts(done: "Finished") -> dict[str, int]:
-    return {"trials": len(done.jobs), "reused": len(done.reused), "older": len(done.older)}
-
-
-def _counts_after(done: "Finished") -> dict[str, int]:
-    late = {"not_started": len(done.not_started)} if done.not_started else {}
-    return {**_counts(done), "ran": len(done.attempts) - len(done.failed), **late}
-
-
 def _plan(
     done: "Finished", scale: "Scale | None", store: "TrialStore", executor: str | None, at_once: int,
     as_json: bool,
 ) -> None:  # fmt: skip
     """Print the missing trials with their steps. Then measure their time, if there is an ``executor``."""
-    from stopgrad._utils.progress import clock
-    from stopgrad.lab.ledger.timing import in_parallel, seconds_of, steps_of
+    from stopgrad.lab.ledger.timing import plan_of, steps_of
 
-    say = partial(console().print, markup=False, highlight=False, soft_wrap=True)
-    waiting = done.missing
-    steps = steps_of(waiting, scale)
-    if not as_json:
-        for job in waiting:
-            say(f"to run  {job.name}" + (f"  {steps[job.name]:,} steps" if job.name in steps else ""))
-        in_all = f", with {sum(steps.values()):,} training steps" if steps else ""
-        _summary(_counts(done), f"{len(waiting)} to run{in_all}")
-    seconds = {} if executor is None else seconds_of(waiting, store, executor)
-    total = in_parallel(seconds.values(), at_once)
+    steps = steps_of(done.missing, scale)
     if as_json:
-        times = {"seconds": seconds, "jobs": at_once, "total_seconds": total} if seconds else {}
-        lengths = {"steps": steps} if steps else {}
-        show({**_counts(done), "to_run": [job.name for job in waiting], **lengths, **times}, True, [])
-    elif seconds:
-        for name, own in seconds.items():
-            say(f"takes  {name}  {clock(own)}")
-        console().print(
-            f"The {len(seconds)} timed trials take about {total / 3600:,.2f} hours with --jobs {at_once}, "
-            "if each has its own GPU, or two free cores."
-        )
+        show(plan_of(done, steps, store, executor, at_once), True, [])
+        return
+    _trials.print_missing(plan_of(done, steps, store))
+    _trials.print_times(plan_of(done, steps, store, executor, at_once))
 
 
 def _print_accuracies(row: "Row") -> None:
@@ -441,7 +388,7 @@ def _print_accuracies(row: "Row") -> None:
     console().print(row.set_up, markup=False, highlight=False, soft_wrap=True)
 
 
-def _print(rows: "list[Row]", counts: dict[str, int], failed: dict[str, str]) -> None:
+def _print(rows: "list[Row]") -> None:
     lines: list[tuple[str, ...]] = []
     for row in rows:
         missing = f"{len(row.missing)} trials missing"
@@ -454,13 +401,6 @@ def _print(rows: "list[Row]", counts: dict[str, int], failed: dict[str, str]) ->
         )
     console().print(table(("experiment", "scale", "verdict", "why"), lines))
     _print_outlook(rows)
-    _print_failed(failed)
-    _summary(counts, f"{counts['ran']} run now")
-
-
-def _print_failed(failed: dict[str, str]) -> None:
-    for name, error in failed.items():
-        console().print(f"failed  {name}: {error}", markup=False, highlight=False, soft_wrap=True)
 
 
 def _outlook(row: "Row") -> dict[str, str]:
@@ -474,11 +414,3 @@ def _print_outlook(rows: "list[Row]") -> None:
     for row in rows:
         for sentence in filter(None, _outlook(row).values()):
             console().print(f"{row.experiment.id}: {sentence}", markup=False, highlight=False, soft_wrap=True)
-
-
-def _summary(counts: dict[str, int], rest: str) -> None:
-    console().print(f"{counts['trials']} trials, {counts['reused']} in the store before, {rest}")
-    if counts.get("not_started"):
-        console().print(f"{counts['not_started']} did not start within --start-within; repeat the command.")
-    if counts["older"]:
-        console().print(f"Another version made {counts['older']} of them; --repeat-older runs these again.")

@@ -56,10 +56,40 @@ def assignment(text: str) -> dict[str, Any]:
         raise UsageError(f"--set {text}: needs the form path=value, for example predictor.eps=0.1")
     if path.count(".") >= MOST_DEPTH:
         raise UsageError(f"--set {text[:200]}: nested more than {MOST_DEPTH} levels deep")
-    nested = _number(parse_yaml(value, f"--set {text[:200]}: the value is"))
-    for key in reversed(path.strip().split(".")):
-        nested = {key: nested}
-    return _as_meant(nested)
+    return _as_meant(nested(path.strip(), _number(parse_yaml(value, f"--set {text[:200]}: the value is"))))
+
+
+def alternatives(text: str) -> tuple[str, list[Any]]:
+    """Parse the path and the values of ``--vary``; `UsageError` as for `assignment`.
+
+    >>> alternatives("optimizer.lr=1e-3,0.01"), alternatives("projector.hidden=[64],[64,64]")
+    (('optimizer.lr', [0.001, 0.01]), ('projector.hidden', [[64], [64, 64]]))
+    """
+    path, _, values = text.partition("=")
+    if not path.strip() or not values.strip() or path.count(".") >= MOST_DEPTH:
+        raise UsageError(f"--vary {text[:200]}: needs the form path=a,b, for example predictor.eps=0,0.1")
+    parsed = parse_yaml(f"[{values}]", f"--vary {text[:200]}: the values are")
+    if not isinstance(parsed, list):
+        raise UsageError(f"--vary {text[:200]}: the brackets do not match")
+    return path.strip(), [_at_home(_number(value)) for value in parsed]
+
+
+def nested(path: str, value: Any) -> dict[str, Any]:
+    """Return the nested settings that hold a value at a path such as ``predictor.eps``."""
+    first, _, rest = path.partition(".")
+    return {first: nested(rest, value) if rest else value}
+
+
+def leaves(settings: Mapping[str, Any], above: str = "") -> dict[str, Any]:
+    """Return the values of nested settings by their paths.
+
+    >>> leaves({"seed": 1, "predictor": {"eps": 0.1}})
+    {'seed': 1, 'predictor.eps': 0.1}
+    """
+    found: dict[str, Any] = {}
+    for key, value in settings.items():
+        found |= leaves(value, f"{above}{key}.") if isinstance(value, Mapping) else {f"{above}{key}": value}
+    return found
 
 
 def _as_meant(settings: dict[str, Any]) -> dict[str, Any]:

@@ -1,10 +1,10 @@
 """The table of methods: the papers' methods and their references, all with one recipe.
 
-It has two rounds. Short runs choose each method's learning rate on validation images. Then the long runs
+It is two sweeps. Short runs choose each method's learning rate on validation images. Then the long runs
 train with that rate, and only these are scored on test images. Both are trials of the ledger.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -15,11 +15,13 @@ from stopgrad.config.recipes import RECIPES
 from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import RunSettings
 from stopgrad.errors import UsageError
+from stopgrad.lab.ledger import sweep
 from stopgrad.lab.ledger.control import STILL
 from stopgrad.lab.ledger.runner import Job
 from stopgrad.lab.ledger.scale import Scale
 from stopgrad.lab.ledger.schema import Result, Trial
-from stopgrad.lab.ledger.store import Record, TrialStore
+from stopgrad.lab.ledger.store import TrialStore
+from stopgrad.lab.ledger.sweep import UNTRAINED, Sweep, Variant
 
 RECIPE, FIRST_RECIPE = ONE_CORE, "one-core-0.5"
 """Stored trials name a recipe without its values. So other values need a migration of the trials."""
@@ -29,7 +31,7 @@ METHODS = ("byol", "simsiam", "directpred", "isoloss", "raft")
 RIVALS = ("sigreg",)
 """Later methods, which get as many seeds. The table of `FIRST_RECIPE` has none."""
 REFERENCES = ("simclr", "supervised")
-UNTRAINED = "untrained"
+LR = "optimizer.lr"
 SCALES = ("photographs", "cifar10")
 """The scales that can supply the images."""
 
@@ -83,22 +85,15 @@ def train_long(changes: Mapping[str, Any], folder: Path | None = None) -> Result
 
 
 @dataclass(frozen=True)
-class Line:
-    """One line of the table.
+class Line(sweep.Line):
+    """One line of the table, with learning rate -> validation accuracy of the short runs that have ended."""
 
-    Attributes:
-        name: of the method, or `UNTRAINED`.
-        tried: learning rate -> validation accuracy, of the finished short runs.
-        rate: the chosen learning rate. None for `UNTRAINED`, and while short runs are missing.
-        records: seed -> finished long run.
-        missing: number of long runs that are not finished.
-    """
-
-    name: str
     tried: dict[float, float]
-    rate: float | None
-    records: dict[int, Record]
-    missing: int
+
+    @property
+    def rate(self) -> float | None:
+        """The chosen learning rate. None for `UNTRAINED`, and while short runs are missing."""
+        return self.values.get(LR)
 
 
 @dataclass(frozen=True)
@@ -149,44 +144,56 @@ class Comparison:
 
     def search(self) -> dict[str, Job]:
         """Return the short runs, by `Trial.identity`."""
-        jobs = [self._short(method, rate) for method in self.methods for rate in self.rates]
-        return {job.trial.identity: job for job in jobs}
+        return self._search().jobs()
 
     def long_runs(self, store: TrialStore, planned: bool = False) -> dict[str, Job]:
         """Return the long runs of the methods whose short runs are finished, first seeds first.
 
         With ``planned``, those of the other methods are included, with the recipe's learning rate.
         """
-        jobs = [(1, self._untrained())]
-        for method in self.methods:
-            rate = self._chosen(self._tried(method, store))
-            if rate is None and planned:
-                rate = self.rates[FACTORS.index(1.0)]
-            if rate is not None:
-                jobs += [(seed, self._long(method, rate, seed)) for seed in self._seeds_of(method)]
-        return {job.trial.identity: job for _, job in sorted(jobs, key=lambda pair: pair[0])}
+        *methods, untrained = self._sweep(self._tried(store), planned).variants
+        return Sweep([untrained, *methods]).jobs()
 
     def lines(self, store: TrialStore) -> list[Line]:
         """Return the lines of the table, from the finished trials."""
-        return list(self._lines(store))
+        tried = self._tried(store)
+        return [
+            Line(
+                own.name, own.values, own.records, len(self._seeds_of(own.name)) - len(own.records),
+                tried.get(own.name, {}),
+            )
+            for own in self._sweep(tried).lines(store)
+        ]  # fmt: skip
 
-    def _lines(self, store: TrialStore) -> Iterator[Line]:
-        for method in self.methods:
-            tried, seeds = self._tried(method, store), self._seeds_of(method)
-            rate, records = self._chosen(tried), {}
-            for seed in seeds:
-                if rate is not None and (record := store.get(self._long(method, rate, seed).trial)):
-                    records[seed] = record
-            yield Line(method, tried, rate, records, len(seeds) - len(records))
-        untrained = store.get(self._untrained().trial)
-        yield Line(UNTRAINED, {}, None, {1: untrained} if untrained else {}, int(untrained is None))
+    def _search(self) -> Sweep:
+        def variant(method: str, values: Mapping[str, Any]) -> Variant:
+            return Variant(method, values, {SEARCH_SEED: self._short(method, values[LR])})
+
+        return Sweep.grid(self.methods, {LR: self.rates}, variant)
+
+    def _sweep(self, tried: Mapping[str, Mapping[float, float]], planned: bool = False) -> Sweep:
+        """Return the long runs. A method has none before its rate is chosen, unless they are ``planned``."""
+        usual = self.rates[FACTORS.index(1.0)] if planned else None
+
+        def variant(method: str, _: object) -> Variant:
+            if (rate := self._chosen(tried[method]) or usual) is None:
+                return Variant(method, {}, {})
+            return Variant(
+                method, {LR: rate}, {s: self._long(method, rate, s) for s in self._seeds_of(method)}
+            )
+
+        methods = Sweep.grid(self.methods, {}, variant).variants
+        return Sweep([*methods, Variant(UNTRAINED, {}, {1: self._untrained()})])
 
     def _seeds_of(self, method: str) -> range:
-        return range(1, 1 + (1 if method in REFERENCES else self.seeds))
+        return range(1, 1 + (1 if method in (*REFERENCES, UNTRAINED) else self.seeds))
 
-    def _tried(self, method: str, store: TrialStore) -> dict[float, float]:
-        records = {rate: store.get(self._short(method, rate).trial) for rate in self.rates}
-        return {rate: record.result.numbers["validation"] for rate, record in records.items() if record}
+    def _tried(self, store: TrialStore) -> dict[str, dict[float, float]]:
+        tried: dict[str, dict[float, float]] = {method: {} for method in self.methods}
+        for line in self._search().lines(store):
+            for accuracy in line.numbers("validation"):
+                tried[line.name][line.values[LR]] = accuracy
+        return tried
 
     @staticmethod
     def _chosen(tried: Mapping[float, float]) -> float | None:

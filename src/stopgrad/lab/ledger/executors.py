@@ -7,6 +7,7 @@ Each trial runs in one process with one thread. The executors differ only in whe
 
 import multiprocessing
 import os
+import pickle
 import sys
 import threading
 import time
@@ -15,7 +16,11 @@ from concurrent.futures import Future, ProcessPoolExecutor
 from concurrent.futures.process import BrokenProcessPool
 from contextlib import contextmanager
 from dataclasses import dataclass
+from typing import Any, cast
 from unittest.mock import patch
+
+import cloudpickle
+import psutil
 
 from stopgrad._utils.extras import require
 from stopgrad.data.workers.parallel import processors
@@ -26,6 +31,7 @@ from stopgrad.lab.ledger.trials import run_trial
 
 MOST_PER_GPU, GIB_EACH, CORES_EACH = 4, 16, 2
 """How many small trials share a GPU by default, and the GPU memory and the cores that each needs."""
+GIB_ON_CPU = 4
 
 
 @dataclass(frozen=True)
@@ -100,6 +106,21 @@ def small_trials_per_gpu() -> int:
     return int(max(1, min(MOST_PER_GPU, memory // (GIB_EACH * 2**30), processors() // (gpus * CORES_EACH))))
 
 
+def trials_on_cores() -> int:
+    """Return for how many trials without a GPU this machine has the cores and the free memory."""
+    return max(1, min(processors() // CORES_EACH, psutil.virtual_memory().available // (GIB_ON_CPU * 2**30)))
+
+
+class _ByValue:
+    """A trial on its way to a worker, with any code of a script or a notebook, which has no module."""
+
+    def __init__(self, trial: Trial) -> None:
+        self._trial = trial
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return pickle.loads, (cloudpickle.dumps(self._trial),)
+
+
 class Worker:
     """A process that runs one trial at a time. It is spawned, so that it inherits no state of this process.
 
@@ -121,12 +142,14 @@ class Worker:
 
     def submit(self, trial: Trial) -> Future[Attempt]:
         """Start a trial, in a new process if the last one has died."""
-        with patch.dict(os.environ, self._environment):  # libraries read it when a new process loads them
+        # libraries read the environment when a new process loads them; it must not rerun a user's script
+        no_script = patch.multiple(sys.modules["__main__"], __spec__=None, __file__=None, create=True)
+        with patch.dict(os.environ, self._environment), no_script:
             try:
-                self._last = self.pool.submit(attempt, trial)
+                self._last = self.pool.submit(attempt, cast(Trial, _ByValue(trial)))
             except BrokenProcessPool:
                 self.pool = self._new()
-                self._last = self.pool.submit(attempt, trial)
+                self._last = self.pool.submit(attempt, cast(Trial, _ByValue(trial)))
         return self._last
 
     def _new(self) -> ProcessPoolExecutor:

@@ -21,6 +21,7 @@ from stopgrad.lab.ledger.executors import (
 )
 from stopgrad.lab.ledger.schema import Experiment, Trial
 from stopgrad.lab.ledger.store import TrialStore
+from stopgrad.runs.time_limit import seconds_of
 
 CONTROL_MINUTES = 0.15
 """Expected minutes to probe one untrained encoder, on one core."""
@@ -77,6 +78,26 @@ class Finished:
     def failed(self) -> dict[str, str]:
         """Name -> error of each trial that raised one."""
         return {self.jobs[i].name: o.error for i, o in self.attempts.items() if o.error is not None}
+
+    def counts(self, ended: bool = True) -> dict[str, int]:
+        """Return the numbers of trials. Before the work has ``ended``, they only say what the store has."""
+        counts = {"trials": len(self.jobs), "reused": len(self.reused), "older": len(self.older)}
+        late = {"not_started": len(self.not_started)} if self.not_started else {}
+        return {**counts, "ran": len(self.attempts) - len(self.failed), **late} if ended else counts
+
+    def runs(self, store: TrialStore) -> dict[str, str]:
+        """Return name of a trial -> folder of its run, for those that the store has kept."""
+        records = {job.name: store.get(job.trial, job.measures) for job in self.jobs.values()}
+        folders = {name: store.run_of(record) for name, record in records.items() if record is not None}
+        return {name: str(folder) for name, folder in folders.items() if folder is not None}
+
+    def __or__(self, later: "Finished") -> "Finished":
+        return Finished(
+            self.jobs | later.jobs,
+            self.reused | later.reused,
+            self.attempts | later.attempts,
+            self.older | later.older,
+        )
 
 
 def plan(
@@ -136,6 +157,19 @@ def _timed_as(experiment: Experiment, trial: Trial) -> dict[str, Any] | None:
     if experiment.timed_as is None:
         return None
     return {"method": given.get("method", "simsiam"), **given["changes"], **experiment.timed_as}
+
+
+def deadline_of(start_within: str | float | None) -> float:
+    """Return the `time.monotonic` after which no trial starts; `UsageError` for a wrong time."""
+    try:
+        return math.inf if start_within is None else time.monotonic() + seconds_of(start_within)
+    except UsageError as error:
+        raise UsageError(str(error).replace("--time", "--start-within", 1)) from None
+
+
+def use_gpus(jobs: Iterable[Job]) -> bool:
+    """Return whether any of the jobs would compute on a GPU of this machine."""
+    return any(job.trial.uses_gpu for job in jobs) and bool(visible_gpus())
 
 
 def usual_at_once(jobs: Iterable[Job], share: bool = True) -> int:

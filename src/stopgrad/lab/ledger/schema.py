@@ -99,6 +99,7 @@ class Trial:
         images: describes the images if they are the user's own folder, see `Scale.found`.
         folder: where a training writes its run, or continues it. None: a temporary folder.
         linear: the fields of the `Protocol` that measures ``linear_probe``. None: our own probe.
+        files: path of a setting that names a file -> the digest that stands for it in the `spec`.
     """
 
     kind: Kind
@@ -107,6 +108,7 @@ class Trial:
     images: str | None = None
     folder: Path | None = field(default=None, compare=False)
     linear: Mapping[str, Any] | None = None
+    files: Mapping[str, str] = field(default_factory=dict)
     _origin: "Trial | None" = field(default=None, init=False, repr=False, compare=False)
 
     def with_seed(self, seed: int | None) -> "Trial":
@@ -143,9 +145,12 @@ class Trial:
             spec = {"kind": self.kind, "function": name_of(self.function), "arguments": arguments}
             used = {spec["function"]}
         else:
+            from stopgrad.config.parse import merge, nested
             from stopgrad.config.resolve import resolve
 
             settings = resolve(self.arguments).model_dump(mode="json", exclude={"recipe"})
+            for path, digest in self.files.items():
+                settings = merge(settings, nested(path, digest))
             spec = {"kind": self.kind, "settings": _anywhere(settings)}
             used = {f"{name}.{part.get('kind')}" for name, part in settings.items() if isinstance(part, dict)}
         if revised := used & REVISIONS.keys():

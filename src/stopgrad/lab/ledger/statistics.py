@@ -57,6 +57,19 @@ def estimate(values: Sequence[float]) -> Estimate:
     return Estimate(summary.n, summary.mean, summary.std, low, high)
 
 
+def student(values: Sequence[float]) -> Estimate:
+    """Return the result of `summarise` with Student's t interval, which has no width for one value.
+
+    >>> round(student([1.0, 2.0, 3.0]).high, 3)
+    4.484
+    """
+    from scipy.special import stdtrit
+
+    own = summarise(values)
+    half = float(stdtrit(own.n - 1, (1 + CONFIDENCE) / 2)) * own.std / math.sqrt(own.n) if own.n > 1 else 0.0
+    return Estimate(own.n, own.mean, own.std, own.mean - half, own.mean + half)
+
+
 def interval_of_mean(values: Sequence[float]) -> tuple[float, float]:
     """Return the confidence interval of the mean, two-sided at level `CONFIDENCE`.
 

@@ -9,7 +9,7 @@ from stopgrad.config.resolve import resolve
 from stopgrad.data.standard.digits import PARTS
 from stopgrad.lab.ledger.executors import executor_named, wait_for
 from stopgrad.lab.ledger.protocols import Protocol
-from stopgrad.lab.ledger.runner import Job
+from stopgrad.lab.ledger.runner import Finished, Job
 from stopgrad.lab.ledger.scale import Scale
 from stopgrad.lab.ledger.schema import Result, Trial
 from stopgrad.lab.ledger.store import TrialStore
@@ -18,6 +18,18 @@ from stopgrad.runs.processes import launch
 from stopgrad.stored.checkpoint import load_checkpoint
 from stopgrad.stored.run import RunFolder
 from stopgrad.training.pretrain import complete, prepare
+
+
+def plan_of(
+    done: Finished, steps: Mapping[str, int], store: TrialStore, executor: str | None = None, at_once: int = 1
+) -> dict[str, Any]:
+    """Return the missing trials with their ``steps``. With an ``executor``, their time is measured too."""
+    names = [job.name for job in done.missing]
+    lengths = {name: steps[name] for name in names if name in steps}
+    plan = {**done.counts(ended=False), "to_run": names, **({"steps": lengths} if lengths else {})}
+    if executor is not None and (seconds := seconds_of(done.missing, store, executor)):
+        plan |= {"seconds": seconds, "jobs": at_once, "total_seconds": in_parallel(seconds.values(), at_once)}
+    return plan
 
 
 def steps_of(jobs: Iterable[Job], scale: Scale | None) -> dict[str, int]:

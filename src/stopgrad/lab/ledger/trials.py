@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from stopgrad._utils.locks import file_lock
+from stopgrad.config.parse import leaves
 from stopgrad.diagnostics.diagnosis import COLLAPSES
 from stopgrad.errors import UsageError
 from stopgrad.lab.ledger.schema import ONLY_SPEED, Function, Result, Trial
@@ -144,7 +145,7 @@ def series_of(rows: Sequence[Mapping[str, Any]]) -> dict[str, list[Any]]:
     evaluated = [row for row in rows if "z" in row]
     columns: dict[str, list[Any]] = {}
     for index, row in enumerate(evaluated):
-        for name, value in _leaves(row):
+        for name, value in leaves(row).items():
             if name not in ("kind", "h.spectrum") and name.partition(".")[0] not in (
                 "z_train",
                 "p_train",
@@ -165,17 +166,9 @@ def rounded(value: Any) -> Any:
 
 
 def _flat(content: Mapping[str, Any]) -> Iterator[tuple[str, float]]:
-    for name, value in _leaves(content):
+    for name, value in leaves(content).items():
         if isinstance(value, int | float) and not isinstance(value, bool):
             yield name, float(value)
-
-
-def _leaves(content: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, Any]]:
-    for key, value in content.items():
-        if isinstance(value, Mapping):
-            yield from _leaves(value, f"{prefix}{key}.")
-        else:
-            yield prefix + key, value
 
 
 def _finite(numbers: Mapping[str, float]) -> dict[str, float]:

@@ -7,20 +7,9 @@ from typing import Any
 from stopgrad.lab.ledger.comparison import METHODS, REFERENCES, RIVALS, UNTRAINED, Line
 from stopgrad.lab.ledger.statistics import summarise
 from stopgrad.lab.page import traces
-from stopgrad.report import cautions as of_a_run
+from stopgrad.lab.sweeps.tables import NAMES
 from stopgrad.theory.figures import style
 
-NAMES = {
-    "byol": "BYOL",
-    "simsiam": "SimSiam",
-    "directpred": "DirectPred",
-    "isoloss": "IsoLoss",
-    "raft": "RAFT",
-    "sigreg": "SIGReg",
-    "simclr": "SimCLR",
-    "supervised": "supervised",
-    UNTRAINED: "untrained",
-}
 COLOURS = traces.colours((*METHODS, *RIVALS)) | dict(zip(REFERENCES, (style.INK, style.GREY), strict=True))
 HEAD = ("method", "seeds", "rate", "features", "kNN, %", "linear, %", "rank", "minutes")
 MEASURES = {
@@ -53,32 +42,6 @@ def cells(line: Line) -> tuple[str, ...]:
         _mean(_values(line, "effective_rank")),
         "-" if line.name == UNTRAINED else _mean(_values(line, "minutes")[:1]),
     )
-
-
-def cautions(lines: Sequence[Line], read: dict[str, Any]) -> list[str]:
-    """Return sentences on the test images: uneven classes, copies, too few. ``read`` describes the splits."""
-    finished = (record.result.numbers for line in lines for record in line.records.values())
-    scored = next((numbers for numbers in finished if "knn" in numbers), None)
-    if scored is None:
-        return []
-    copies = {kind: int(scored.get(f"copies.{kind}", 0)) for kind in ("exact", "near", "of")}
-    sentences = of_a_run.cautions({"knn": scored["knn"], "copies": copies, "read": read})
-    if "knn_balanced" in scored:
-        sentences.insert(0, "The classes are uneven, so the accuracies are balanced: each counts the same.")
-    return sentences
-
-
-def failures(lines: Sequence[Line]) -> list[str]:
-    """Return a sentence for each run that has diverged or collapsed."""
-    sentences = []
-    for line in lines:
-        for seed, record in line.records.items():
-            numbers = record.result.numbers
-            if numbers.get("diverged"):
-                sentences.append(f"{NAMES[line.name]} diverged with seed {seed}.")
-            elif numbers.get("z.collapsed") and line.name != UNTRAINED:
-                sentences.append(f"{NAMES[line.name]} collapsed with seed {seed}, which is in its mean.")
-    return sentences
 
 
 def edges(lines: Sequence[Line]) -> list[str]:
@@ -139,11 +102,9 @@ def curve(line: Line) -> traces.Band:
 
 def _values(line: Line, measure: str) -> list[float]:
     """Return a measure of each seed; none if a seed lacks it, because the mean of the rest would flatter."""
-    numbers = [record.result.numbers for record in line.records.values()]
-    name = MEASURES[measure]
-    if measure == "minutes" and any(own.get("diverged") for own in numbers):  # it ended early
-        return []
-    return [own[name] for own in numbers] if all(name in own for own in numbers) else []
+    if measure == "minutes" and any(own.result.numbers.get("diverged") for own in line.records.values()):
+        return []  # it ended early
+    return line.numbers(MEASURES[measure])
 
 
 def _percent(values: list[float]) -> str:

@@ -1,0 +1,150 @@
+"""`stopgrad sweep`: train a grid of methods, settings and seeds."""
+
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+from typer.core import TyperCommand
+
+from stopgrad.cli import _trials
+from stopgrad.cli.options import Data, DataDir, Labels, with_assignments
+from stopgrad.cli.output import Json, Quiet, at_work, show
+from stopgrad.cli.paths import check_paths
+from stopgrad.config import flags
+from stopgrad.errors import UsageError
+
+app = typer.Typer()
+
+
+class SeveralMethods(TyperCommand):
+    """Reads ``--method a b`` as ``--method a --method b``."""
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        """Repeat the flag before each further name."""
+        words: list[str] = []
+        for word in args:
+            follows = words[-2:-1] == ["--method"] or (words and words[-1].startswith("--method="))
+            words += ["--method", word] if follows and not word.startswith("-") else [word]
+        return super().parse_args(ctx, words)
+
+
+@app.command(cls=SeveralMethods)
+def sweep(
+    data: Data = None,
+    methods: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--method",
+            metavar="METHOD...",
+            help="Training method, from `stopgrad methods`. List several, and yours first.",
+        ),
+    ] = None,
+    vary: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="PATH=A,B", help="Train with each of these values. Repeat it to train all combinations."
+        ),
+    ] = None,
+    seeds: Annotated[int, typer.Option(min=1, metavar="N", help="Number of seeds for each training.")] = 3,
+    out: Annotated[
+        Path | None, typer.Option(help="Where to write the result. Default: runs/DATA-sweep.")
+    ] = None,
+    sets: Annotated[
+        list[str] | None,
+        typer.Option("--set", metavar="PATH=VALUE", help="Change a setting. It applies to all trials."),
+    ] = None,
+    model: Annotated[str | None, typer.Option(help="Architecture of the network. As for pretrain.")] = None,
+    weights: Annotated[
+        str | None,
+        typer.Option(help="Pretrained weights: hf:OWNER/NAME, pretrained, a run, or a file or folder."),
+    ] = None,
+    epochs: Annotated[
+        int | None, typer.Option(min=1, metavar="N", help="Number of passes through all images.")
+    ] = None,
+    batch_size: Annotated[
+        int | None, typer.Option(min=2, metavar="N", help="Number of images in a training step.")
+    ] = None,
+    lr: Annotated[
+        float | None, typer.Option(min=0, metavar="RATE", help="Learning rate. It is used exactly as given.")
+    ] = None,
+    recipe: Annotated[
+        str | None,
+        typer.Option(
+            help="Which default settings to use: auto, paper, or a name such as digits-smoke. "
+            "With auto, all methods get the same."
+        ),
+    ] = None,
+    config: Annotated[Path | None, typer.Option(help="YAML file of settings. All trials share them.")] = None,
+    labels: Labels = None,
+    data_dir: DataDir = None,
+    download: Annotated[
+        bool | None, typer.Option("--download", help="Download the data set if it is missing.")
+    ] = None,
+    device: Annotated[
+        flags.Device | None, typer.Option(help="Device to compute on. auto: a GPU if there is one.")
+    ] = None,
+    figure: Annotated[
+        Path | None,
+        typer.Option(metavar="FILE", help="Also write the figure to this .html, .png or .svg file."),
+    ] = None,
+    jobs: Annotated[
+        int | None,
+        typer.Option(
+            min=1,
+            help="Number of trials to run at the same time. Default: one for each GPU of this machine, "
+            "or up to four if they are small; without a GPU one for every two cores.",
+        ),
+    ] = None,
+    executor: _trials.Executor = "processes",
+    start_within: _trials.StartWithin = None,
+    repeat_older: _trials.RepeatOlder = False,
+    plan: Annotated[bool, typer.Option("--plan", help="Only print what would be done.")] = False,
+    quiet: Quiet = False,
+    as_json: Json = False,
+) -> None:
+    """Compare methods and settings over seeds. It ends in a table of means with intervals, and a figure.
+
+    The same command continues a stopped sweep, and a larger grid trains only what is new.
+    Exit status 1 if a trial failed.
+    """
+    changes = flags.settings_of(locals())
+    check_paths(data=None if data_dir else data)
+    with at_work(quiet, only="pretraining"):
+        from stopgrad.config.schema import RunSettings
+        from stopgrad.lab.sweeps.job import sweep as job
+
+        changes = with_assignments(changes, sets, [*RunSettings.model_fields, "ignore", "stages"])
+        if "method" in changes:
+            raise UsageError("--set method: use --method")
+        result = job(
+            method=methods, out=out, vary=_axes(vary or []), seeds=seeds, config=config, figure=figure,
+            jobs=jobs, executor=executor, start_within=start_within, repeat_older=repeat_older, plan=plan,
+            quiet=quiet, **changes,
+        )  # fmt: skip
+    if as_json:
+        show(result, True, [])
+    elif plan:
+        _trials.print_missing(result)
+        _trials.print_times(result)
+    else:
+        _print(result)
+    if result.get("failed"):
+        raise typer.Exit(1)
+
+
+def _axes(texts: list[str]) -> dict[str, list[Any]]:
+    from stopgrad.config.parse import alternatives
+
+    axes: dict[str, list[Any]] = {}
+    for path, values in map(alternatives, texts):
+        axes[path] = [*axes.get(path, ()), *values]
+    return axes
+
+
+def _print(result: dict[str, Any]) -> None:
+    for rows in result["shown"]:
+        widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+        print(*("  ".join(map(str.ljust, row, widths)).rstrip() for row in rows), "", sep="\n")
+    print(*result["notes"], "", sep="\n")
+    print(*(f"{kind:<10}{path}" for kind, path in result["files"].items()), sep="\n")
+    _trials.print_end(result)

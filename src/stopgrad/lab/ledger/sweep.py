@@ -1,0 +1,72 @@
+"""A sweep: variants of a training, each with several seeds. The runner runs their trials like all others."""
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import product
+from typing import Any
+
+from stopgrad.lab.ledger.runner import Job
+from stopgrad.lab.ledger.store import Record, TrialStore
+
+UNTRAINED, START = BASELINES = "untrained", "start"
+"""The lines of a table that show the encoder before training, with random and with pretrained weights."""
+
+
+@dataclass(frozen=True)
+class Variant:
+    """A method, the ``values`` of the settings that vary by their paths, and the job of each seed."""
+
+    method: str
+    values: Mapping[str, Any]
+    jobs: Mapping[int, Job]
+
+
+@dataclass(frozen=True)
+class Line:
+    """A variant in a table: its finished trials by their seeds, and how many are ``missing``."""
+
+    name: str
+    values: Mapping[str, Any]
+    records: Mapping[int, Record]
+    missing: int
+
+    def numbers(self, *names: str) -> list[float]:
+        """Return the first of these measures that all seeds have. The mean of only some would flatter."""
+        seeds = [record.result.numbers for record in self.records.values()]
+        shared = next((name for name in names if all(name in own for own in seeds)), None)
+        return [] if shared is None else [own[shared] for own in seeds]
+
+
+@dataclass(frozen=True)
+class Sweep:
+    """The variants, in the order of their table."""
+
+    variants: Sequence[Variant]
+
+    @classmethod
+    def grid(
+        cls,
+        methods: Iterable[str],
+        axes: Mapping[str, Sequence[Any]],
+        variant: Callable[[str, Mapping[str, Any]], Variant],
+    ) -> "Sweep":
+        """Return the sweep of each method with all combinations of the values of ``axes``.
+
+        ``variant`` leaves out the values that do not apply to a method. Equal variants are kept once.
+        """
+        cells = [dict(zip(axes, values, strict=True)) for values in product(*axes.values())]
+        variants = (variant(method, values) for method in methods for values in cells)
+        return cls(list({repr((own.method, own.values)): own for own in variants}.values()))
+
+    def jobs(self) -> dict[str, Job]:
+        """Return the jobs by `Trial.identity`, seed by seed. So a stopped sweep has pairs to compare."""
+        seeded = [pair for variant in self.variants for pair in variant.jobs.items()]
+        return {job.trial.identity: job for _, job in sorted(seeded, key=lambda pair: pair[0])}
+
+    def lines(self, store: TrialStore) -> list[Line]:
+        """Return a line for each variant, from the trials that are finished."""
+        lines = []
+        for own in self.variants:
+            records = {seed: record for seed, job in own.jobs.items() if (record := store.get(job.trial))}
+            lines.append(Line(own.method, own.values, records, len(own.jobs) - len(records)))
+        return lines

@@ -1,0 +1,77 @@
+"""Digests of the files that a training reads. Changed files thus make a new trial."""
+
+import hashlib
+import os
+from collections.abc import Callable, Iterable
+from functools import partial
+from pathlib import Path
+
+from stopgrad._utils.paths import is_url
+from stopgrad.config.schema import RunSettings
+from stopgrad.data.files.identity import image_content, image_stamp
+from stopgrad.data.files.storage import file_digest
+from stopgrad.data.finding.data_names import folder_of, path_of
+from stopgrad.data.parts import Part
+from stopgrad.data.sources import DataSettings, load_all
+from stopgrad.data.workers.parallel import in_parallel
+from stopgrad.lab.ledger.scale import DIGEST
+from stopgrad.stored.run import RunFolder
+
+
+def images_of(data: DataSettings) -> str | None:
+    """Return `Trial.images`, which stays when a local folder is moved. None if the name says it all."""
+    if (folder := folder_of(data)) is None:
+        return _of_data_set(data)
+    return _of_folder(data, image_stamp if is_url(str(folder)) else _content)
+
+
+def stamp_of_images(data: DataSettings) -> str | None:
+    """Return a text that changes with the images, their labels and their splits. No image is read."""
+    return _of_data_set(data) if folder_of(data) is None else _of_folder(data, image_stamp)
+
+
+def places_in(settings: RunSettings) -> dict[str, str]:
+    """Return the path of each setting that names a local file of labels or weights -> that file."""
+    teacher = settings.any_teacher
+    places = {
+        "data.labels": settings.data.labels,
+        "encoder.weights": settings.encoder.weights,
+        f"{settings.teacher_key}.weights": None if teacher is None else teacher.weights,
+    }
+    return {path: os.path.abspath(place) for path, place in places.items() if place and os.path.exists(place)}
+
+
+def digest_of(place: str) -> str:
+    """Return the digest of a file, of a folder of weights, or of the weights of a run."""
+    path = Path(place)
+    files = sorted(path.iterdir()) if path.is_dir() else [path]
+    if (run := RunFolder(path)).config.is_file():
+        files = [run.checkpoint, run.start, run.best]
+    return _joined(file_digest(str(file)) for file in files if file.is_file())
+
+
+def _of_folder(data: DataSettings, recognise: Callable[[Part, int], bytes]) -> str:
+    found = load_all(data)
+    count, partition = len(found.images), found.partition
+    images = in_parallel(
+        partial(recognise, found.images), range(count), "Looking at the images", data.workers
+    )
+    layout = [numbers.astype("<i8").tobytes() for numbers in (partition.label, partition.split)]
+    return f"{count} images, {len(found.classes or ())} classes, {_joined([*layout, *images])}"
+
+
+def _content(part: Part, i: int) -> bytes:
+    return image_content(part, i) or image_stamp(part, i)
+
+
+def _of_data_set(data: DataSettings) -> str | None:
+    """Archives and shards are large and seldom edited, so their names and sizes must do."""
+    if (place := path_of(data)) is None or not (path := Path(place).expanduser()).exists():
+        return data.dir and str(data.dir)  # a pattern of shards, or a URL
+    files = sorted(file for file in path.rglob("*") if file.is_file()) if path.is_dir() else [path]
+    sizes = (os.fsencode(f"{file.relative_to(path).as_posix()} {file.stat().st_size}") for file in files)
+    return f"{len(files)} files, {_joined(sizes)}"
+
+
+def _joined(parts: Iterable[bytes]) -> str:
+    return hashlib.sha256(b"\0".join(parts)).hexdigest()[:DIGEST]

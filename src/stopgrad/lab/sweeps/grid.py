@@ -1,0 +1,229 @@
+"""From a user's methods, settings and seeds to the trials of a sweep."""
+
+import json
+import os
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cache, reduce
+from typing import Any
+
+from stopgrad._utils.progress import note
+from stopgrad.config import auto, flags
+from stopgrad.config.layers import section
+from stopgrad.config.machine import resolve_device
+from stopgrad.config.parse import NAMED, leaves, merge, nested
+from stopgrad.config.recipes import OF_DATA
+from stopgrad.config.resolve import resolve
+from stopgrad.config.schema import OPTIONS, RunSettings
+from stopgrad.data.finding.data_names import folder_of, path_of, with_path
+from stopgrad.data.sources import DataSettings, Survey, survey
+from stopgrad.errors import UsageError
+from stopgrad.lab.ledger.runner import Job
+from stopgrad.lab.ledger.schema import Trial
+from stopgrad.lab.ledger.sweep import Sweep, Variant
+from stopgrad.lab.sweeps import files
+from stopgrad.lab.sweeps.tables import name_of
+from stopgrad.training.pretrain import complete
+
+MOST_TRIALS = 10_000
+FLAGS = {"method": "--method", "seed": "--seeds", "data.name": "--data", "data.dir": "--data-dir"}
+"""The settings that cannot vary, and their own flags."""
+OF_LOADING = {"image_size", "limit", "mean", "std", "workers"}
+"""The data settings that change neither the files that are read, nor their labels and splits."""
+
+
+def axes_of(vary: Mapping[str, Any]) -> dict[str, list[Any]]:
+    """Return the values of each setting that varies, by its path; `UsageError` for wrong ones.
+
+    >>> axes_of({"lr": (0.1, 0.3)})
+    {'optimizer.lr': [0.1, 0.3]}
+    """
+    axes: dict[str, list[Any]] = {}
+    for name, given in vary.items():
+        path, values = flags.PATHS.get(name, name), given.tolist() if hasattr(given, "tolist") else given
+        if path in FLAGS:
+            raise UsageError(f"--vary {name}: use {FLAGS[path]}")
+        if path in axes:
+            raise UsageError(f"--vary {name}: is given twice; list all its values at once")
+        if isinstance(values, str) or not isinstance(values, Sequence) or not values:
+            raise UsageError(f"--vary {name}: needs a list of values")
+        if twice := [value for at, value in enumerate(values) if value in values[:at]]:
+            raise UsageError(
+                f"--vary {name}: has {twice[0]} twice; commas separate the values, as in 0.1,0.3"
+            )
+        axes[path] = list(values)
+    return axes
+
+
+@dataclass
+class Grid:
+    """The trials of a user's sweep.
+
+    Attributes:
+        sweep: its variants.
+        settings: those of each variant, with the first seed.
+        steps: name of a job -> its number of training steps.
+        found: the images of the first variant.
+        stamps: for each group of files, a function that shows their changes, and its first value.
+    """
+
+    sweep: Sweep
+    settings: list[RunSettings]
+    steps: dict[str, int]
+    found: Survey
+    stamps: dict[str, tuple[Callable[[], object], object]] = field(default_factory=dict)
+
+    @classmethod
+    def of(
+        cls, methods: Mapping[str, Any], changes: Mapping[str, Any], axes: Mapping[str, Sequence[Any]],
+        seeds: int,
+    ) -> "Grid":  # fmt: skip
+        """Resolve the settings of all trials, so that a mistake shows before the first one starts.
+
+        Args:
+            methods: name in the table -> the argument ``method`` of `pretrain`.
+            changes: the settings that all trials share.
+            axes: see `axes_of`.
+            seeds: the number of seeds, which count from 1.
+
+        Raises:
+            UsageError: for wrong settings, or missing files.
+        """
+        if (
+            count := reduce(lambda n, values: n * len(values), axes.values(), len(methods) * seeds)
+        ) > MOST_TRIALS:
+            raise UsageError(f"the sweep has {count:,} trials, and at most {MOST_TRIALS:,} are allowed")
+        changes = _with_set_up(changes)
+        lacking = _lacking(methods, changes, axes)
+        resolved: dict[str, RunSettings] = {}
+        steps: dict[str, int] = {}
+        stamps: dict[str, tuple[Callable[[], object], object]] = {}
+        surveyed, digest_of = cache(survey), cache(files.digest_of)
+
+        @cache
+        def images_of(data: DataSettings) -> str | None:
+            stamps[f"{data.dir or data.name}"] = (
+                (lambda: files.stamp_of_images(data)),
+                files.stamp_of_images(data),
+            )
+            return files.images_of(data)
+
+        def variant(method: str, values: Mapping[str, Any]) -> Variant:
+            own = {path: value for path, value in values.items() if path not in lacking(method, values)}
+            name = name_of(method, own)
+            given = _with(changes, own, without=lacking(method, values))
+            settings = resolved[name] = _anywhere(_resolved(methods[method], given, name, surveyed))
+            places = files.places_in(settings)
+            for place in places.values():
+                stamps[place] = (lambda place=place: files.digest_of(place)), digest_of(place)  # type: ignore[misc]
+            arguments = _with(settings.model_dump(mode="json"), {**places, "seed": 1})
+            digests = {path: digest_of(place) for path, place in places.items()}
+            whole = settings.data.but(**DataSettings().model_dump(include=OF_LOADING))
+            first = Trial("training", arguments, images=images_of(whole), files=digests)
+            count = settings.epochs * (surveyed(settings.data).images // settings.batch_size)
+            jobs = {
+                seed: Job(first.with_seed(seed), f"{name}, seed {seed}", 1.0, kept=True, timed_as=arguments)
+                for seed in range(1, seeds + 1)
+            }
+            steps.update({job.name: count for job in jobs.values()})
+            return Variant(method, own, jobs)
+
+        sweep = Sweep.grid(methods, axes, variant)
+        settings = list(resolved.values())
+        return cls(sweep, settings, steps, surveyed(settings[0].data), stamps)
+
+    def check(self) -> None:
+        """Raise `UsageError` if images, labels or weights have changed since the trials were planned."""
+        for place, (stamp, first) in self.stamps.items():
+            if stamp() != first:
+                raise UsageError(
+                    f"{place}: has changed while the trials ran; undo the change and repeat the command to "
+                    "go on, or else all trials start anew"
+                )
+
+    def further_differences(self) -> list[str]:
+        """Return the settings that differ between variants, but are neither varied nor a method's."""
+        varied = {path for variant in self.sweep.variants for path in variant.values}
+        known = tuple(f"{path}." for path in (*varied, *OPTIONS, "method", "projector.final_bn"))
+        each = [leaves(settings.model_dump(mode="json")) for settings in self.settings]
+        paths = (path for path in each[0] if not f"{path}.".startswith(known))
+        return [path for path in paths if any(own.get(path) != each[0][path] for own in each)]
+
+
+def _with_set_up(changes: Mapping[str, Any]) -> dict[str, Any]:
+    """Choose one recipe for all methods, without a teacher and whatever the speed of this machine is today.
+
+    `pretrain` would give each method the recipe that suits it best, so that a table would compare recipes.
+    """
+    is_known = section(changes, "data").get("name", "digits") in OF_DATA
+    if changes.get("recipe", "auto") != "auto" or is_known or section(changes, "encoder").get("weights"):
+        return dict(changes)
+    device = changes.get("device", "auto")
+    on_cuda = device == "cuda" or (device == "auto" and resolve_device("auto") == "cuda")
+    usual = auto.ONE_GPU if on_cuda else auto.ONE_CORE
+    return {**changes, "recipe": auto.MADE_FOR.get(str(section(changes, "encoder").get("name")), usual)}
+
+
+def _lacking(
+    methods: Mapping[str, Any], changes: Mapping[str, Any], axes: Mapping[str, Sequence[Any]]
+) -> Callable[[str, Mapping[str, Any]], set[str]]:
+    """Return which of the given options of parts a variant lacks, such as predictor.eps for BYOL.
+
+    An option that no variant has is kept, so that it is reported as a mistake.
+    """
+    given = (*leaves(changes), *axes)
+    options = {path for path in given if "." in path and path.startswith(OPTIONS) and ".kind" not in path}
+    kinds = {path: values for path, values in axes.items() if path in NAMED or path.endswith(".kind")}
+
+    @cache
+    def has(method: str, chosen: str) -> set[str]:
+        parts = {
+            key: value for key, value in _with(changes, json.loads(chosen), options).items() if key in OPTIONS
+        }
+        settings = resolve({**parts, "method": methods[method]})
+        return options & leaves(settings.model_dump(mode="json")).keys()
+
+    def of_variant(method: str, values: Mapping[str, Any]) -> set[str]:
+        return has(method, json.dumps({path: values[path] for path in kinds})) if options else set()
+
+    variants = Sweep.grid(methods, kinds, lambda method, values: Variant(method, values, {})).variants
+    known = set().union(*(of_variant(own.method, own.values) for own in variants))
+    for path in sorted(known):
+        having = dict.fromkeys(own.method for own in variants if path in of_variant(own.method, own.values))
+        if len(having) < len(methods):
+            note(f"{path} applies only to {', '.join(having)}")
+    return lambda method, values: known - of_variant(method, values)
+
+
+def _with(changes: Mapping[str, Any], values: Mapping[str, Any], without: Any = ()) -> dict[str, Any]:
+    """Return settings with more values by their paths, and without some paths."""
+
+    def kept(settings: Mapping[str, Any], above: str) -> dict[str, Any]:
+        own = {key: value for key, value in settings.items() if above + key not in without}
+        inner = {k: kept(v, f"{above}{k}.") for k, v in own.items() if isinstance(v, Mapping) and v}
+        return {key: inner.get(key, value) for key, value in own.items() if inner.get(key) != {}}
+
+    return reduce(merge, (nested(path, value) for path, value in values.items()), kept(changes, ""))
+
+
+def _resolved(
+    method: Any, given: Mapping[str, Any], name: str, surveyed: Callable[[DataSettings], Survey]
+) -> RunSettings:
+    """Return the complete settings of a variant; `UsageError` if its training could not start."""
+    settings = resolve({**given, "method": method})
+    if settings.device != "cuda":  # the workers of a cluster may have a GPU that this machine lacks
+        complete(settings)
+    if (images := surveyed(settings.data).images) < settings.batch_size:
+        fits = 1 << (images.bit_length() - 1)
+        raise UsageError(f"{name}: {images} training images do not fill a batch; add --batch-size {fits}")
+    return settings
+
+
+def _anywhere(settings: RunSettings) -> RunSettings:
+    """Return settings that work in any working directory, and whose trial is found after a move."""
+    data = settings.data.but(download=False)  # the survey has done it
+    if (folder := folder_of(data)) is not None:
+        data = data.but(name="folder", dir=folder) if isinstance(folder, os.PathLike) else data
+    elif (path := path_of(data)) is not None:
+        data = with_path(data, os.path.abspath(os.path.expanduser(path)))
+    return settings.but(data=data)

@@ -1,0 +1,279 @@
+"""`stopgrad sweep`: which trials it asks for, when it reuses them, and its tables."""
+
+import csv
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import time
+from functools import partial
+from pathlib import Path
+
+import pytest
+import torch
+from PIL import Image
+from scipy import stats
+
+import stopgrad as sg
+from stopgrad.config.resolve import resolve
+from stopgrad.errors import UsageError
+from stopgrad.lab.ledger import executors
+from stopgrad.lab.ledger.schema import Result
+from stopgrad.lab.sweeps import tables
+
+from ..data.few_digits import few_held_out
+
+KNN = {"byol": [0.50, 0.60, 0.58], "directpred": [0.52, 0.63, 0.62]}
+TINY = {
+    "recipe": "digits-smoke", "epochs": 1, "batch_size": 16, "projector": {"hidden": [16], "out": 8},
+    "schedule": {"warmup_epochs": 0}, "evaluation": {"images": 16, "scored": 64, "raw": False}, "quiet": True,
+}  # fmt: skip
+
+
+@pytest.fixture
+def made_up(ran, monkeypatch, tmp_path):
+    """The trials that were run. They train nothing."""
+
+    def result(trial):
+        method, seed = trial.arguments["method"], trial.arguments["seed"]
+        if method == "raft":
+            raise ValueError("no luck")
+        knn = KNN.get(method, [0.1] * 3)[seed - 1]
+        numbers = {
+            "knn": knn,
+            "untrained.knn": 0.3 + seed / 100,
+            "diverged": (method, seed) == ("simsiam", 2),
+        }
+        return Result(numbers, {"knn": [0.0, knn / 2]})
+
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(executors, "run_trial", result)
+    monkeypatch.setattr("stopgrad.lab.sweeps.job.write_figure", lambda *_: None)
+    return ran
+
+
+@pytest.fixture
+def photos(tmp_path, draw):
+    for number in range(24):
+        (folder := tmp_path / "photos" / "ab"[number % 2]).mkdir(parents=True, exist_ok=True)
+        Image.fromarray(draw(32, 32, number)).save(folder / f"{number}.bmp")
+    return tmp_path / "photos"
+
+
+def on(folder, *methods, **more):
+    return sg.sweep(
+        folder, list(methods) or "byol", "out", **{"seeds": 1, "batch_size": 8, "quiet": True, **more}
+    )
+
+
+def test_the_tables_have_students_intervals_and_paired_differences(stopgrad, made_up):
+    ended = stopgrad("sweep", "--method", "directpred", "byol", "--seeds", 3, "--out", "out")
+    assert ended.status == 0, ended.err
+    assert [(t.arguments["method"], t.arguments["seed"]) for t in made_up[:3]] == [
+        ("directpred", 1), ("byol", 1), ("directpred", 2),
+    ]  # fmt: skip
+    with open("out/table.csv", encoding="utf-8") as file:
+        rows = {row["method"]: row for row in csv.DictReader(file)}
+    assert list(rows) == ["directpred", "byol", "untrained"]
+    interval = stats.ttest_1samp(KNN["byol"], 0).confidence_interval()
+    assert [float(rows["byol"][f"knn_{end}"]) for end in ("low", "high")] == pytest.approx(interval)
+    assert float(rows["untrained"]["knn"]) == pytest.approx(0.32)
+    assert stats.ttest_rel(KNN["directpred"], KNN["byol"]).confidence_interval().high == pytest.approx(
+        0.05484, 1e-3
+    )
+    markdown, latex = (Path("out", name).read_text("utf-8") for name in ("table.md", "table.tex"))
+    assert "| BYOL | 3 | 56.0 ± 13.2 | 28.0 ± 6.6 |" in markdown
+    assert "| DirectPred minus BYOL | 3 | +3.0 ± 2.5 |" in markdown
+    assert r"BYOL & $3$ & $56.0 \pm 13.2$ & $28.0 \pm 6.6$ \\" in latex
+    assert "56.0 ± 13.2" in ended.out
+    with open("out/trials.csv", encoding="utf-8") as file:
+        trials = list(csv.DictReader(file))
+    assert [float(row["knn"]) for row in trials] == KNN["directpred"] + KNN["byol"]
+    assert all(Path("out", row["run"]).is_dir() for row in trials)
+
+
+def test_an_option_applies_to_the_methods_that_have_it(stopgrad, made_up):
+    words = ("--vary", "predictor.eps=0,0.3", "--vary=lr=1e-2,0.1", "--set", "predictor.hidden=32")
+    ended = stopgrad("sweep", "--method", "directpred", "byol", "--seeds", 1, *words)
+    runs = [resolve(trial.arguments) for trial in made_up]
+    assert [(run.predictor.eps, run.optimizer.lr) for run in runs[:4]] == [
+        (0, 0.01), (0, 0.1), (0.3, 0.01), (0.3, 0.1),
+    ]  # fmt: skip
+    assert [(run.predictor.hidden, run.optimizer.lr) for run in runs[4:]] == [(32, 0.01), (32, 0.1)]
+    assert "predictor.eps applies only to directpred" in ended.err
+    assert ended.out.count("DirectPred minus BYOL") == 4
+    assert "±" not in ended.out  # one seed has no interval
+
+
+def test_a_larger_grid_trains_only_what_is_new(made_up):
+    sg.sweep(method="byol", seeds=2, lr=0.1, quiet=True)
+    again = sg.sweep(method=["directpred", "byol"], seeds=2, vary={"lr": [0.1, 0.2]}, quiet=True)
+    assert (again["reused"], again["ran"], len(made_up)) == (2, 6, 8)
+
+
+def test_all_methods_get_one_recipe_without_a_teacher(made_up, photos):
+    on(photos, "isoloss", "byol", "simclr")
+    runs = [resolve(trial.arguments) for trial in made_up]
+    assert {(run.recipe, run.encoder, run.views, run.epochs, run.teacher) for run in runs} == {
+        ("one-core", runs[0].encoder, runs[0].views, runs[0].epochs, None)
+    }
+
+
+def test_defaults_that_differ_between_lines_are_named(made_up):
+    result = sg.sweep(method=["byol", "wmse"], seeds=1, quiet=True)
+    assert "The lines also differ in their defaults of projector.out." in result["notes"]
+
+
+def test_a_moved_folder_keeps_its_trials_and_changed_pixels_or_labels_do_not(made_up, photos, draw):
+    rows = [
+        f"{file.relative_to(photos).as_posix()},{file.parent.name}" for file in sorted(photos.glob("*/*"))
+    ]
+    (photos / "table.csv").write_text("\n".join(["file,label", *rows]), encoding="utf-8")
+    on("photos", labels="photos/table.csv")
+    moved = photos.rename(photos.with_name("moved"))
+    again = partial(on, moved, labels=moved / "table.csv")
+    assert again()["ran"] == 0
+    Image.fromarray(draw(32, 32, 99)).save(moved / "a/0.bmp")  # of the same size
+    assert again()["ran"] == 1
+    (moved / "table.csv").write_text(
+        "\n".join(["file,label", *rows[:-1], f"{rows[-1][:-1]}a"]), encoding="utf-8"
+    )
+    assert again()["ran"] == 1
+
+
+def test_other_weights_in_the_same_file_make_new_trials(made_up):
+    from stopgrad.networks.encoders import EncoderSettings, build_encoder
+
+    for seed, expected in ((0, 1), (0, 0), (1, 1)):
+        if expected:
+            torch.manual_seed(seed)
+            torch.save(build_encoder(EncoderSettings(name="convnet-s"), 1, 16).body.state_dict(), "start.pt")
+        own = {"model": "convnet-s", "weights": "start.pt", "recipe": "digits"}
+        assert sg.sweep(method="byol", seeds=1, quiet=True, **own)["ran"] == expected
+
+
+def test_a_folder_that_changes_meanwhile_stops_the_sweep(made_up, photos, monkeypatch):
+    def removing(trial):
+        (photos / "a/0.bmp").unlink()
+        return Result({"knn": 0.5})
+
+    monkeypatch.setattr(executors, "run_trial", removing)
+    with pytest.raises(UsageError, match="has changed while the trials ran"):
+        on(photos, seeds=2, jobs=1)
+    assert len(made_up) == 1
+
+
+def test_failed_and_diverged_trials_flatter_no_mean(stopgrad, made_up):
+    ended = stopgrad("sweep", "--method", "byol", "simsiam", "raft", "--seeds", 2, "--json")
+    _, simsiam, raft, _ = ended.json["rows"]
+    assert (ended.status, simsiam["knn"], raft["missing"], ended.json["differences"]) == (1, None, 2, [])
+    assert "SimSiam diverged with seed 2." in ended.json["notes"]
+    assert ended.json["failed"]["raft, seed 1"] == "ValueError: no luck"
+
+
+def test_names_stay_text(made_up):
+    result = sg.sweep(method={"=a_b|<i>&%": "byol"}, seeds=1, quiet=True)
+    text = {kind: Path(path).read_text("utf-8") for kind, path in result.files.items() if kind != "figure"}
+    assert "\n'=a_b|<i>&%," in text["csv"]
+    assert r"| =a_b\|\<i>\&% |" in text["markdown"]
+    assert r"=a\_b\textbar{}\textless{}i\textgreater{}\&\% &" in text["latex"]
+    assert "<i>" not in result._repr_html_()
+    assert (
+        tables.latex([["a"], ["[64]"]], 1).count("{[}64]") == 1
+    )  # or the line before takes it as its option
+
+
+def test_the_plan_trains_and_writes_nothing(stopgrad, made_up, monkeypatch):
+    monkeypatch.setattr(
+        "stopgrad.lab.ledger.timing.seconds_of", lambda jobs, *_: {job.name: 60 for job in jobs}
+    )
+    plan = stopgrad("sweep", "--method", "byol", "--vary", "epochs=1,2", "--jobs", 2, "--plan", "--json").json
+    assert (plan["steps"]["byol, epochs=2, seed 3"], plan["total_seconds"]) == (128, 180)
+    assert (made_up, os.listdir()) == ([], [])
+
+
+@pytest.mark.parametrize(
+    ("words", "said"),
+    [
+        ((), "name the methods"),
+        (("--method", "byol", "boyl"), "boyl"),
+        (("--vary", "lr"), "needs the form path=a,b"),
+        (("--vary", "lr=0,1,0,3"), "has 0 twice"),
+        (("--vary", "lr=0.1,fast"), "optimizer.lr"),
+        (("--vary", "lr=[1"), "--vary lr=[1"),
+        (("--vary", "seed=1,2"), "use --seeds"),
+        (("--vary", "predictor.epss=1,2"), "predictor.epss"),
+        (("--vary", "epoch=1,2"), "epochs"),
+        (("--set", "seed=1"), "--seeds"),
+        (("--set", "method=byol"), "--method"),
+        (("--set", "data.limit=20"), "--batch-size 16"),
+        (("--seeds", 20_000), "at most 10,000"),
+        (("--figure", "a.gif"), ".svg"),
+        (("--executor", "slurm"), "ray"),
+        (("--out", "."), "has other files"),
+    ],
+)
+def test_bad_input_gets_one_line_before_any_trial(stopgrad, made_up, words, said):
+    Path("table.csv").touch()
+    method = ("--method", "byol") if words and "--method" not in words else ()
+    ended = stopgrad("sweep", *method, *words, "--quiet")
+    assert (ended.status, made_up, ended.err.count("\n"), os.listdir()) == (2, [], 1, ["table.csv"])
+    assert said in ended.err
+
+
+@pytest.mark.usefixtures("ran", "quick_probes")
+def test_a_trial_is_the_run_of_pretrain(tmp_path, monkeypatch):
+    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda *_: None)
+    data = {"name": "digits", "limit": 32}
+    with few_held_out(32):
+        result = sg.sweep(data, "byol", tmp_path / "out", seeds=1, **TINY)
+        alone = sg.pretrain(data, "byol", tmp_path / "alone", seed=1, **TINY)
+    expected = [own["knn_balanced"] for own in (alone, alone["untrained"])]  # so few images are uneven
+    assert [row["knn"]["mean"] for row in result.rows] == expected
+    assert weights_of(result.runs["byol, seed 1"]) == weights_of(alone.run)
+    assert "BYOL" in Path(result.files["figure"]).read_text("utf-8")
+
+
+def weights_of(run):
+    return (Path(run) / "exported/model.safetensors").read_bytes()
+
+
+SCRIPT = f"""
+import sys
+import stopgrad as sg
+
+print("begins")
+sg.sweep({{"name": "digits", "limit": 256}}, "byol", sys.argv[1], seeds=2, jobs=1, **{TINY | {"epochs": 6}})
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(not hasattr(os, "killpg"), reason="needs groups of processes")
+def test_a_killed_script_without_a_main_guard_ends_in_the_same_table(tmp_path):
+    (tmp_path / "script.py").write_text(SCRIPT, encoding="utf-8")
+    run = partial(subprocess.run, cwd=tmp_path, capture_output=True, check=True, text=True)
+    killed = subprocess.Popen([sys.executable, "script.py", "cut"], cwd=tmp_path, start_new_session=True)
+    while not list(tmp_path.glob("cut/trials/runs/unfinished/*/checkpoints/last.ckpt")):
+        assert killed.poll() is None
+        time.sleep(0.02)
+    os.killpg(killed.pid, signal.SIGKILL)
+    killed.wait()
+    shutil.move(tmp_path / "cut", tmp_path / "moved")
+    for out in ("moved", "whole"):
+        assert run([sys.executable, "script.py", out]).stdout == "begins\n"
+    assert (tmp_path / "moved/table.csv").read_bytes() == (tmp_path / "whole/table.csv").read_bytes()
+    assert any("resum" in log.read_text("utf-8") for log in tmp_path.glob("moved/trials/runs/*/train.log"))
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("ray_cluster")
+def test_ray_gives_the_same_table(tmp_path):
+    results = [
+        sg.sweep(
+            {"name": "digits", "limit": 32}, "byol", tmp_path / name, seeds=2, jobs=2, executor=name, **TINY
+        )
+        for name in executors.EXECUTORS
+    ]
+    assert [result.failed for result in results] == [{}, {}]
+    assert results[0].rows == results[1].rows
