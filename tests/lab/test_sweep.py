@@ -2,6 +2,8 @@
 
 import csv
 import os
+import pickle
+import re
 import shutil
 import signal
 import subprocess
@@ -153,6 +155,52 @@ def test_other_weights_in_the_same_file_make_new_trials(made_up):
         assert sg.sweep(method="byol", seeds=1, quiet=True, **own)["ran"] == expected
 
 
+IDEA = """
+import stopgrad as sg
+from sweep_helper import scaled
+
+def predictor(z, gain=2.0):
+    return scaled(z) * gain
+
+method = sg.Method(target="ema", predictor=predictor)
+"""
+
+
+@pytest.fixture
+def idea(tmp_path, monkeypatch):
+    """Writes a method that uses a second file, with the given factor in it."""
+
+    def write(factor):
+        (tmp_path / "idea.py").write_text(IDEA, encoding="utf-8")
+        (tmp_path / "sweep_helper.py").write_text(
+            f"def scaled(z):\n    return {factor} * z\n", encoding="utf-8"
+        )
+        sys.modules.pop("sweep_helper", None)
+
+    monkeypatch.setattr(sys, "path", list(sys.path))
+    monkeypatch.setattr(sys, "dont_write_bytecode", True)
+    write(1)
+    yield write
+    sys.modules.pop("sweep_helper", None)
+
+
+def test_edited_code_makes_new_trials_of_its_method_only(stopgrad, made_up, idea):
+    command = partial(stopgrad, "sweep", "--method", "idea.py:method", "byol", "directpred", "--json")
+    first = command("--seeds", 3, "--vary", "predictor.gain=2.0,5.0").json
+    assert [row["values"].get("predictor.gain") for row in first["rows"]] == [2, 5, None, None, None]
+    assert (first["ran"], command().json["ran"]) == (12, 0)
+    idea(7)
+    assert command().json["ran"] == 3
+    assert stopgrad("sweep", "--method", "byol", "--json").json["reused"] == 3  # the store needs no code
+
+
+def test_a_worker_gets_the_code_as_it_was_planned(made_up, idea):
+    sg.sweep(method="idea.py:method", seeds=1, quiet=True)
+    idea(7)
+    (part,) = pickle.loads(made_up[0].code)
+    assert (part.passed(1.0), "sweep_helper" in sys.modules) == (2.0, False)
+
+
 def test_a_folder_that_changes_meanwhile_stops_the_sweep(made_up, photos, monkeypatch):
     def removing(trial):
         (photos / "a/0.bmp").unlink()
@@ -243,8 +291,12 @@ SCRIPT = f"""
 import sys
 import stopgrad as sg
 
+def spread(z, weight=0.1):
+    return -weight * z[0].std()
+
 print("begins")
-sg.sweep({{"name": "digits", "limit": 256}}, "byol", sys.argv[1], seeds=2, jobs=1, **{TINY | {"epochs": 6}})
+method = sg.Method(target="ema", terms=[spread])
+sg.sweep({{"name": "digits", "limit": 256}}, method, sys.argv[1], seeds=2, jobs=1, **{TINY | {"epochs": 6}})
 """
 
 
@@ -263,17 +315,16 @@ def test_a_killed_script_without_a_main_guard_ends_in_the_same_table(tmp_path):
     for out in ("moved", "whole"):
         assert run([sys.executable, "script.py", out]).stdout == "begins\n"
     assert (tmp_path / "moved/table.csv").read_bytes() == (tmp_path / "whole/table.csv").read_bytes()
-    assert any("resum" in log.read_text("utf-8") for log in tmp_path.glob("moved/trials/runs/*/train.log"))
+    logs = "".join(log.read_text("utf-8") for log in tmp_path.glob("moved/trials/runs/*/train.log"))
+    assert re.search("from step [1-9]", logs)
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("ray_cluster")
+@pytest.mark.usefixtures("ray_cluster", "idea")
 def test_ray_gives_the_same_table(tmp_path):
-    results = [
-        sg.sweep(
-            {"name": "digits", "limit": 32}, "byol", tmp_path / name, seeds=2, jobs=2, executor=name, **TINY
-        )
-        for name in executors.EXECUTORS
-    ]
+    run = partial(
+        sg.sweep, {"name": "digits", "limit": 32}, f"{tmp_path / 'idea.py'}:method", seeds=2, jobs=2
+    )
+    results = [run(out=tmp_path / name, executor=name, **TINY) for name in executors.EXECUTORS]
     assert [result.failed for result in results] == [{}, {}]
     assert results[0].rows == results[1].rows

@@ -36,7 +36,7 @@ def sweep(
         typer.Option(
             "--method",
             metavar="METHOD...",
-            help="Training method, from `stopgrad methods`. List several, and yours first.",
+            help="Training method, from `stopgrad methods`. Or FILE.py:NAME. List several.",
         ),
     ] = None,
     vary: Annotated[

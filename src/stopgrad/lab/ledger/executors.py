@@ -7,7 +7,6 @@ Each trial runs in one process with one thread. The executors differ only in whe
 
 import multiprocessing
 import os
-import pickle
 import sys
 import threading
 import time
@@ -16,10 +15,8 @@ from concurrent.futures import Future, ProcessPoolExecutor
 from concurrent.futures.process import BrokenProcessPool
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Any, cast
 from unittest.mock import patch
 
-import cloudpickle
 import psutil
 
 from stopgrad._utils.extras import require
@@ -111,16 +108,6 @@ def trials_on_cores() -> int:
     return max(1, min(processors() // CORES_EACH, psutil.virtual_memory().available // (GIB_ON_CPU * 2**30)))
 
 
-class _ByValue:
-    """A trial on its way to a worker, with any code of a script or a notebook, which has no module."""
-
-    def __init__(self, trial: Trial) -> None:
-        self._trial = trial
-
-    def __reduce__(self) -> tuple[Any, ...]:
-        return pickle.loads, (cloudpickle.dumps(self._trial),)
-
-
 class Worker:
     """A process that runs one trial at a time. It is spawned, so that it inherits no state of this process.
 
@@ -146,10 +133,10 @@ class Worker:
         no_script = patch.multiple(sys.modules["__main__"], __spec__=None, __file__=None, create=True)
         with patch.dict(os.environ, self._environment), no_script:
             try:
-                self._last = self.pool.submit(attempt, cast(Trial, _ByValue(trial)))
+                self._last = self.pool.submit(attempt, trial)
             except BrokenProcessPool:
                 self.pool = self._new()
-                self._last = self.pool.submit(attempt, cast(Trial, _ByValue(trial)))
+                self._last = self.pool.submit(attempt, trial)
         return self._last
 
     def _new(self) -> ProcessPoolExecutor:

@@ -100,6 +100,7 @@ class Trial:
         folder: where a training writes its run, or continues it. None: a temporary folder.
         linear: the fields of the `Protocol` that measures ``linear_probe``. None: our own probe.
         files: path of a setting that names a file -> the digest that stands for it in the `spec`.
+        code: the user's own parts that its settings name, see `stopgrad.lab.ledger.own_code`.
     """
 
     kind: Kind
@@ -109,6 +110,7 @@ class Trial:
     folder: Path | None = field(default=None, compare=False)
     linear: Mapping[str, Any] | None = None
     files: Mapping[str, str] = field(default_factory=dict)
+    code: bytes | None = field(default=None, repr=False, compare=False)
     _origin: "Trial | None" = field(default=None, init=False, repr=False, compare=False)
 
     def with_seed(self, seed: int | None) -> "Trial":

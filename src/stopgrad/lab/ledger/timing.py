@@ -63,7 +63,8 @@ def seconds_of(jobs: Iterable[Job], store: TrialStore, executor: str = "processe
     seconds = {}
     with phase("Measuring the speed", len(timed)) as progress, start_workers(1) as workers:
         for job in timed:
-            trial = Trial("exact", {"changes": job.timed_as, "linear": job.trial.linear}, measure)
+            arguments = {"changes": job.timed_as, "linear": job.trial.linear}
+            trial = Trial("exact", arguments, measure, code=job.trial.code)
             if trial.identity not in measured:
                 tried = wait_for(workers.submit(trial))
                 if tried.result is None:

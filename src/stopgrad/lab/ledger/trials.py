@@ -12,6 +12,7 @@ from stopgrad._utils.locks import file_lock
 from stopgrad.config.parse import leaves
 from stopgrad.diagnostics.diagnosis import COLLAPSES
 from stopgrad.errors import UsageError
+from stopgrad.lab.ledger.own_code import announce
 from stopgrad.lab.ledger.schema import ONLY_SPEED, Function, Result, Trial
 
 if TYPE_CHECKING:
@@ -28,6 +29,7 @@ def run_trial(trial: Trial) -> Result:
 
     If the trial has a folder, its function gets that as the argument ``folder``.
     """
+    announce(trial.code)
     with nullcontext() if trial.folder is None else _kept_run(trial.folder):
         if trial.function is None:
             return train(trial.arguments, trial.folder, trial.linear)

@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from pathlib import Path
 
-from stopgrad._utils.paths import is_url
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.files.identity import image_content, image_stamp
 from stopgrad.data.files.storage import file_digest
@@ -14,20 +13,46 @@ from stopgrad.data.finding.data_names import folder_of, path_of
 from stopgrad.data.parts import Part
 from stopgrad.data.sources import DataSettings, load_all
 from stopgrad.data.workers.parallel import in_parallel
+from stopgrad.errors import UsageError
 from stopgrad.lab.ledger.scale import DIGEST
 from stopgrad.stored.run import RunFolder
 
-
-def images_of(data: DataSettings) -> str | None:
-    """Return `Trial.images`, which stays when a local folder is moved. None if the name says it all."""
-    if (folder := folder_of(data)) is None:
-        return _of_data_set(data)
-    return _of_folder(data, image_stamp if is_url(str(folder)) else _content)
+OF_LOADING = {"image_size", "limit", "mean", "std", "workers"}
+"""The data settings that change neither the files that are read, nor their labels and splits."""
 
 
-def stamp_of_images(data: DataSettings) -> str | None:
-    """Return a text that changes with the images, their labels and their splits. No image is read."""
-    return _of_data_set(data) if folder_of(data) is None else _of_folder(data, image_stamp)
+class Files:
+    """The files of a sweep. Each is read once, and `check` then notices if it changes."""
+
+    def __init__(self) -> None:
+        self._images: dict[DataSettings, tuple[str | None, str | None]] = {}
+        self._digests: dict[str, str] = {}
+
+    def images(self, data: DataSettings) -> str | None:
+        """Return `Trial.images`, which stays when a local folder is moved. None if the name says it all."""
+        data = data.but(**DataSettings().model_dump(include=OF_LOADING))
+        if data not in self._images:
+            stamp, is_local = _stamp(data), isinstance(folder_of(data), Path)
+            self._images[data] = stamp, _of_folder(data, _content) if is_local else stamp
+        return self._images[data][1]
+
+    def digest(self, place: str) -> str:
+        """Return the digest of a file, of a folder of weights, or of the weights of a run."""
+        if place not in self._digests:
+            self._digests[place] = _digest(place)
+        return self._digests[place]
+
+    def check(self) -> None:
+        """Raise `UsageError` if a file has changed, since new trials would be stored as the old one's."""
+        changed = [
+            data.dir or data.name for data, (stamp, _) in self._images.items() if _stamp(data) != stamp
+        ]
+        changed += [place for place, digest in self._digests.items() if _digest(place) != digest]
+        if changed:
+            raise UsageError(
+                f"{changed[0]}: has changed while the trials ran; undo the change and repeat the command to "
+                "go on, or else all trials start anew"
+            )
 
 
 def places_in(settings: RunSettings) -> dict[str, str]:
@@ -41,8 +66,12 @@ def places_in(settings: RunSettings) -> dict[str, str]:
     return {path: os.path.abspath(place) for path, place in places.items() if place and os.path.exists(place)}
 
 
-def digest_of(place: str) -> str:
-    """Return the digest of a file, of a folder of weights, or of the weights of a run."""
+def _stamp(data: DataSettings) -> str | None:
+    """Return a text that changes with the images, their labels and their splits. No image is read."""
+    return _of_data_set(data) if folder_of(data) is None else _of_folder(data, image_stamp)
+
+
+def _digest(place: str) -> str:
     path = Path(place)
     files = sorted(path.iterdir()) if path.is_dir() else [path]
     if (run := RunFolder(path)).config.is_file():

@@ -1,35 +1,37 @@
 """From a user's methods, settings and seeds to the trials of a sweep."""
 
-import json
+import math
 import os
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass
 from functools import cache, reduce
+from pathlib import Path
 from typing import Any
 
 from stopgrad._utils.progress import note
 from stopgrad.config import auto, flags
 from stopgrad.config.layers import section
 from stopgrad.config.machine import resolve_device
-from stopgrad.config.parse import NAMED, leaves, merge, nested
+from stopgrad.config.own_code import with_own_code
+from stopgrad.config.parse import leaves, merge, nested
 from stopgrad.config.recipes import OF_DATA
 from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import OPTIONS, RunSettings
 from stopgrad.data.finding.data_names import folder_of, path_of, with_path
-from stopgrad.data.sources import DataSettings, Survey, survey
+from stopgrad.data.sources import Survey, survey
 from stopgrad.errors import UsageError
+from stopgrad.lab.ledger.own_code import packed
 from stopgrad.lab.ledger.runner import Job
 from stopgrad.lab.ledger.schema import Trial
 from stopgrad.lab.ledger.sweep import Sweep, Variant
-from stopgrad.lab.sweeps import files
+from stopgrad.lab.sweeps.files import Files, places_in
 from stopgrad.lab.sweeps.tables import name_of
+from stopgrad.training.given import given_settings
 from stopgrad.training.pretrain import complete
 
 MOST_TRIALS = 10_000
 FLAGS = {"method": "--method", "seed": "--seeds", "data.name": "--data", "data.dir": "--data-dir"}
 """The settings that cannot vary, and their own flags."""
-OF_LOADING = {"image_size", "limit", "mean", "std", "workers"}
-"""The data settings that change neither the files that are read, nor their labels and splits."""
 
 
 def axes_of(vary: Mapping[str, Any]) -> dict[str, list[Any]]:
@@ -61,85 +63,69 @@ class Grid:
 
     Attributes:
         sweep: its variants.
-        settings: those of each variant, with the first seed.
+        settings: those of each variant.
         steps: name of a job -> its number of training steps.
         found: the images of the first variant.
-        stamps: for each group of files, a function that shows their changes, and its first value.
+        files: what the trials read.
     """
 
     sweep: Sweep
     settings: list[RunSettings]
     steps: dict[str, int]
     found: Survey
-    stamps: dict[str, tuple[Callable[[], object], object]] = field(default_factory=dict)
+    files: Files
 
     @classmethod
     def of(
         cls, methods: Mapping[str, Any], changes: Mapping[str, Any], axes: Mapping[str, Sequence[Any]],
-        seeds: int,
+        seeds: int, config: str | Path | None = None,
     ) -> "Grid":  # fmt: skip
         """Resolve the settings of all trials, so that a mistake shows before the first one starts.
 
         Args:
             methods: name in the table -> the argument ``method`` of `pretrain`.
-            changes: the settings that all trials share.
+            changes: the settings that all trials share, on top of those in the file ``config``.
             axes: see `axes_of`.
             seeds: the number of seeds, which count from 1.
 
         Raises:
             UsageError: for wrong settings, or missing files.
         """
-        if (
-            count := reduce(lambda n, values: n * len(values), axes.values(), len(methods) * seeds)
-        ) > MOST_TRIALS:
+        if (count := len(methods) * seeds * math.prod(map(len, axes.values()))) > MOST_TRIALS:
             raise UsageError(f"the sweep has {count:,} trials, and at most {MOST_TRIALS:,} are allowed")
-        changes = _with_set_up(changes)
-        lacking = _lacking(methods, changes, axes)
+        imported = {name: with_own_code({"method": method}) for name, method in methods.items()}
+
+        def settings_of(method: str, values: Mapping[str, Any], without: Collection[str]) -> RunSettings:
+            own = merge(imported[method], with_own_code(_with(changes, values, without)))
+            return resolve(_with_one_recipe(given_settings(own, config, None)))
+
+        lacking = _lacking(list(methods), changes, axes, settings_of)
+        files, surveyed = Files(), cache(survey)
         resolved: dict[str, RunSettings] = {}
         steps: dict[str, int] = {}
-        stamps: dict[str, tuple[Callable[[], object], object]] = {}
-        surveyed, digest_of = cache(survey), cache(files.digest_of)
-
-        @cache
-        def images_of(data: DataSettings) -> str | None:
-            stamps[f"{data.dir or data.name}"] = (
-                (lambda: files.stamp_of_images(data)),
-                files.stamp_of_images(data),
-            )
-            return files.images_of(data)
 
         def variant(method: str, values: Mapping[str, Any]) -> Variant:
-            own = {path: value for path, value in values.items() if path not in lacking(method, values)}
-            name = name_of(method, own)
-            given = _with(changes, own, without=lacking(method, values))
-            settings = resolved[name] = _anywhere(_resolved(methods[method], given, name, surveyed))
-            places = files.places_in(settings)
-            for place in places.values():
-                stamps[place] = (lambda place=place: files.digest_of(place)), digest_of(place)  # type: ignore[misc]
-            arguments = _with(settings.model_dump(mode="json"), {**places, "seed": 1})
-            digests = {path: digest_of(place) for path, place in places.items()}
-            whole = settings.data.but(**DataSettings().model_dump(include=OF_LOADING))
-            first = Trial("training", arguments, images=images_of(whole), files=digests)
-            count = settings.epochs * (surveyed(settings.data).images // settings.batch_size)
+            without = lacking(method, values)
+            own = {path: value for path, value in values.items() if path not in without}
+            name, settings = name_of(method, own), settings_of(method, own, without)
+            images = surveyed(settings.data).images
+            _check_start(settings, images, name)
+            settings = resolved[name] = _anywhere(settings)
+            first = _trial(settings, files)
             jobs = {
-                seed: Job(first.with_seed(seed), f"{name}, seed {seed}", 1.0, kept=True, timed_as=arguments)
+                seed: Job(
+                    first.with_seed(seed), f"{name}, seed {seed}", 1, kept=True, timed_as=first.arguments
+                )
                 for seed in range(1, seeds + 1)
             }
-            steps.update({job.name: count for job in jobs.values()})
+            steps.update(
+                {job.name: settings.epochs * (images // settings.batch_size) for job in jobs.values()}
+            )
             return Variant(method, own, jobs)
 
         sweep = Sweep.grid(methods, axes, variant)
         settings = list(resolved.values())
-        return cls(sweep, settings, steps, surveyed(settings[0].data), stamps)
-
-    def check(self) -> None:
-        """Raise `UsageError` if images, labels or weights have changed since the trials were planned."""
-        for place, (stamp, first) in self.stamps.items():
-            if stamp() != first:
-                raise UsageError(
-                    f"{place}: has changed while the trials ran; undo the change and repeat the command to "
-                    "go on, or else all trials start anew"
-                )
+        return cls(sweep, settings, steps, surveyed(settings[0].data), files)
 
     def further_differences(self) -> list[str]:
         """Return the settings that differ between variants, but are neither varied nor a method's."""
@@ -150,7 +136,7 @@ class Grid:
         return [path for path in paths if any(own.get(path) != each[0][path] for own in each)]
 
 
-def _with_set_up(changes: Mapping[str, Any]) -> dict[str, Any]:
+def _with_one_recipe(changes: Mapping[str, Any]) -> dict[str, Any]:
     """Choose one recipe for all methods, without a teacher and whatever the speed of this machine is today.
 
     `pretrain` would give each method the recipe that suits it best, so that a table would compare recipes.
@@ -165,26 +151,24 @@ def _with_set_up(changes: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _lacking(
-    methods: Mapping[str, Any], changes: Mapping[str, Any], axes: Mapping[str, Sequence[Any]]
-) -> Callable[[str, Mapping[str, Any]], set[str]]:
+    methods: Sequence[str], changes: Mapping[str, Any], axes: Mapping[str, Sequence[Any]],
+    settings_of: Callable[[str, Mapping[str, Any], Collection[str]], RunSettings],
+) -> Callable[[str, Mapping[str, Any]], set[str]]:  # fmt: skip
     """Return which of the given options of parts a variant lacks, such as predictor.eps for BYOL.
 
     An option that no variant has is kept, so that it is reported as a mistake.
     """
-    given = (*leaves(changes), *axes)
-    options = {path for path in given if "." in path and path.startswith(OPTIONS) and ".kind" not in path}
-    kinds = {path: values for path, values in axes.items() if path in NAMED or path.endswith(".kind")}
-
-    @cache
-    def has(method: str, chosen: str) -> set[str]:
-        parts = {
-            key: value for key, value in _with(changes, json.loads(chosen), options).items() if key in OPTIONS
-        }
-        settings = resolve({**parts, "method": methods[method]})
-        return options & leaves(settings.model_dump(mode="json")).keys()
+    of_parts = [path for path in (*leaves(changes), *axes) if path.partition(".")[0] in OPTIONS]
+    options = {path for path in of_parts if "." in path and not path.endswith(".kind")}
+    kinds = {path: values for path, values in axes.items() if path in of_parts and path not in options}
+    has: dict[str, set[str]] = {}
 
     def of_variant(method: str, values: Mapping[str, Any]) -> set[str]:
-        return has(method, json.dumps({path: values[path] for path in kinds})) if options else set()
+        chosen = {path: values[path] for path in kinds}
+        if (key := repr((method, chosen))) not in has:
+            found = leaves(settings_of(method, chosen, options).model_dump(mode="json")) if options else {}
+            has[key] = options & found.keys()
+        return has[key]
 
     variants = Sweep.grid(methods, kinds, lambda method, values: Variant(method, values, {})).variants
     known = set().union(*(of_variant(own.method, own.values) for own in variants))
@@ -195,7 +179,9 @@ def _lacking(
     return lambda method, values: known - of_variant(method, values)
 
 
-def _with(changes: Mapping[str, Any], values: Mapping[str, Any], without: Any = ()) -> dict[str, Any]:
+def _with(
+    changes: Mapping[str, Any], values: Mapping[str, Any], without: Collection[str] = ()
+) -> dict[str, Any]:
     """Return settings with more values by their paths, and without some paths."""
 
     def kept(settings: Mapping[str, Any], above: str) -> dict[str, Any]:
@@ -206,17 +192,25 @@ def _with(changes: Mapping[str, Any], values: Mapping[str, Any], without: Any = 
     return reduce(merge, (nested(path, value) for path, value in values.items()), kept(changes, ""))
 
 
-def _resolved(
-    method: Any, given: Mapping[str, Any], name: str, surveyed: Callable[[DataSettings], Survey]
-) -> RunSettings:
-    """Return the complete settings of a variant; `UsageError` if its training could not start."""
-    settings = resolve({**given, "method": method})
+def _check_start(settings: RunSettings, images: int, name: str) -> None:
+    """Raise `UsageError` if a training on so many images could not start."""
     if settings.device != "cuda":  # the workers of a cluster may have a GPU that this machine lacks
         complete(settings)
-    if (images := surveyed(settings.data).images) < settings.batch_size:
+    if images < settings.batch_size:
         fits = 1 << (images.bit_length() - 1)
         raise UsageError(f"{name}: {images} training images do not fill a batch; add --batch-size {fits}")
-    return settings
+
+
+def _trial(settings: RunSettings, files: Files) -> Trial:
+    """Return the trial of the first seed. Its settings are complete, so its worker chooses no default."""
+    places = places_in(settings)
+    return Trial(
+        "training",
+        _with(settings.model_dump(mode="json"), {**places, "seed": 1}),
+        images=files.images(settings.data),
+        files={path: files.digest(place) for path, place in places.items()},
+        code=packed(settings.own_parts.values()),
+    )
 
 
 def _anywhere(settings: RunSettings) -> RunSettings:

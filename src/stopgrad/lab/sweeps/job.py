@@ -25,7 +25,6 @@ from stopgrad.lab.sweeps import tables
 from stopgrad.lab.sweeps.figure import picture
 from stopgrad.lab.sweeps.grid import Grid, axes_of
 from stopgrad.stored.run import RunFolder
-from stopgrad.training.given import given_settings
 
 TRIALS = "trials"
 """The folder of a sweep that is its `TrialStore`."""
@@ -93,8 +92,8 @@ def sweep(
 
     Args:
         data: a folder of images, or the name of a data set; "digits" by default.
-        method: a list of methods, each as for `pretrain`. A dictionary also gives them names for the table.
-            The first one is compared with the others.
+        method: a list of methods, each a name, "idea.py:method" or a `Method`. A dictionary also gives them
+            names for the table. The first one is compared with the others.
         out: folder for the tables and the trials; by default ``runs/DATA-sweep``.
         vary: path of a setting -> its values, such as ``{"predictor.eps": [0, 0.1]}``. All combinations are
             trained. The option of a part applies only to the methods that have it, also among ``settings``.
@@ -127,12 +126,12 @@ def sweep(
     """
     if not (isinstance(data, str | Path | None) or is_settings(data)) or not isinstance(model, str | None):
         raise UsageError("sweep: trials run in other processes, so data and model must be paths or names")
-    changes = given_settings(changes_of({**locals(), "method": None}, settings), config, None)
+    changes = changes_of({**locals(), "method": None}, settings)
     if "seed" in settings:
         raise UsageError("seed: a sweep has several; give their number with --seeds")
     if type(seeds) is not int or seeds < 1:
         raise UsageError(f"--seeds: needs a whole number from 1 on, got {seeds!r}")
-    methods, axes = _named(method or changes.get("method")), axes_of(vary or {})
+    methods, axes = _named(method), axes_of(vary or {})
     executor_named(executor)
     local_output(out)
     if figure is not None:
@@ -140,7 +139,7 @@ def sweep(
     deadline = runner.deadline_of(start_within)
     with display(not quiet):
         with phase("Planning the trials", kept=False), listed_once():
-            grid = Grid.of(methods, changes, axes, seeds)
+            grid = Grid.of(methods, changes, axes, seeds, config)
         folder = _folder(out, grid.settings[0])
         store, trials = TrialStore(folder / TRIALS), grid.sweep.jobs()
         done = runner.stored(trials, store, repeat_older)
@@ -152,8 +151,8 @@ def sweep(
             return SweepResult(timing.plan_of(done, grid.steps, store, executor, at_once))
         store.folder.mkdir(parents=True, exist_ok=True)
         done = runner.run(
-            trials, store, at_once=at_once, executor=executor, repeat_older=repeat_older, check=grid.check,
-            deadline=deadline,
+            trials, store, at_once=at_once, executor=executor, repeat_older=repeat_older,
+            check=grid.files.check, deadline=deadline,
         )  # fmt: skip
     table = tables.Table.with_baselines(grid.sweep.lines(store))
     notes = [set_up, *tables.cautions(table.lines, grid.found.read), *tables.failures(table.lines)]

@@ -1,5 +1,6 @@
 """The lines of a sweep as means with intervals: in words, and as CSV, Markdown and LaTeX."""
 
+import json
 import math
 import re
 from collections.abc import Iterator, Mapping, Sequence
@@ -76,7 +77,8 @@ def text_of(value: Any) -> str:
     >>> [text_of(value) for value in (0.5, 1e-4, None, True, "mild", (64, 64))]
     ['0.5', '0.0001', 'null', 'true', 'mild', '[64,64]']
     """
-    return value if isinstance(value, str) else canonical(value)
+    name = getattr(value, "__name__", value)  # of a user's class or function
+    return name if isinstance(name, str) else json.dumps(value, separators=(",", ":"), default=str)
 
 
 def name_of(method: str, values: Mapping[str, Any]) -> str:
