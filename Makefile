@@ -6,7 +6,7 @@ BIN := .venv/bin
 LOCK := $(shell cat constraints.txt pyproject.toml | cksum | tr -d ' ')
 READY := .venv/.ready-$(LOCK)
 
-.PHONY: demo test test-ci pytest test-slow test-lowest test-browser test-wine screenshots settings tutorials docs test-search check format ledger ledger-photographs ledger-time bench clean
+.PHONY: demo test test-ci pytest test-slow test-lowest test-browser test-wine screenshots tutorials docs test-search check format ledger ledger-photographs ledger-time bench clean
 
 # `make demo DATA=FOLDER` takes your images; a DATA in the environment, as on many clusters, does not count
 demo: export IMAGES := $(if $(findstring command,$(origin DATA)),$(value DATA))
@@ -62,10 +62,6 @@ screenshots: $(READY)
 	$(BIN)/python tests/browser/screenshots.py runs/demo
 	$(BIN)/python tests/browser/label_screenshot.py
 
-# docs/reference/settings.md, from the classes of the settings
-settings: $(READY)
-	$(BIN)/python -m stopgrad.config.reference docs/reference/settings.md
-
 # runs the notebooks, and stores their outputs in them
 tutorials: $(READY)
 	OMP_NUM_THREADS=1 $(BIN)/jupyter execute --inplace docs/tutorials/*.ipynb
@@ -88,7 +84,7 @@ format: $(READY)
 	$(BIN)/ruff format
 	$(BIN)/ruff check --fix
 
-# docs/results/ledger.md and .html from the trials in results/ledger, those that are missing being run first
+# docs/results/ledger.html and the package's copy, from the trials in results/ledger, those that are missing being run first
 ledger: $(READY)
 	$(BIN)/stopgrad reproduce all --jobs 2
 	$(BIN)/stopgrad reproduce pack

@@ -1,11 +1,17 @@
-"""Adjusts the generated Python reference for the site, and shows notebooks as pages."""
+"""Builds the generated pages of the site, shows notebooks as pages, and adjusts the Python reference."""
 
 import json
 import re
+from pathlib import Path
 from typing import Any
 
 from mkdocs.config.defaults import MkDocsConfig
 from mkdocs.structure.files import File, Files
+
+from stopgrad.config import reference
+from stopgrad.lab.ledger.store import DEFAULT
+from stopgrad.lab.page import markdown
+from stopgrad.lab.page.__main__ import read
 
 ROLE = re.compile(r":(?:func|mod|class|attr|meth|data):(?=<code)")
 
@@ -19,7 +25,10 @@ class Notebook(File):
 
 
 def on_files(files: Files, config: MkDocsConfig) -> Files:
-    """Replace the notebooks by pages."""
+    """Add the ledger's pages, and replace the notebooks by pages."""
+    rows = read(Path(config.config_file_path).parent / DEFAULT)
+    for name, content in markdown.pages(rows).items():
+        files.append(File.generated(config, f"results/{name}", content=content))
     for file in [file for file in files if file.src_uri.endswith(".ipynb")]:
         cells = json.loads(file.content_string)["cells"]
         source = f"*To run this notebook, open `docs/{file.src_uri}` of the repository.*"
@@ -42,6 +51,11 @@ def _output(output: dict[str, Any]) -> str:
         return f'<img alt="The plot of the code above" src="data:image/png;base64,{data["image/png"]}">'
     text = "".join(output.get("text") or data["text/plain"])
     return f"```text\n{text.rstrip()}\n```"
+
+
+def on_page_markdown(text: str, **_: Any) -> str:
+    """Add the tables of the settings to their page."""
+    return reference.page(text) if reference.MADE in text else text
 
 
 def on_page_content(html: str, **_: Any) -> str:

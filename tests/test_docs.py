@@ -129,20 +129,6 @@ def test_the_reference_lists_every_command():
     assert set(listed) == set(typer.main.get_command(app).commands)
 
 
-def test_the_summary_of_the_ledger_has_its_counts():
-    summary, ledger = ((DOCS / "results" / name).read_text() for name in ("README.md", "ledger.md"))
-    head, *counts = (
-        line.split(" | ")
-        for line in re.findall(r"^\| ((?:paper,|all\b).*) \|$", ledger.split("\n## ")[0], re.MULTILINE)
-    )
-    rows = [line.split(" | ") for line in re.findall(r"^\| (.*\d) \|$", summary, re.MULTILINE)]
-    assert len(rows) == 5
-    corrected = re.search(r"rules corrected after their first results: (.*)", ledger)[1]
-    assert f"{corrected} were corrected" in summary
-    for verdict, _, *by_scale in rows:
-        assert by_scale == [line[head.index(verdict)] for line in counts]
-
-
 @pytest.mark.parametrize("name", ["README.md", "benchmarks/README.md"])
 def test_the_links_of_pages_outside_the_site_lead_to_files(name):
     page = DOCS.parent / name

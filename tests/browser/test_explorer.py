@@ -154,19 +154,38 @@ def test_a_run_is_followed_while_it_goes_on(open_page, runs):
 
 def test_the_ledger_is_narrowed_and_a_claim_opened(open_page):
     page = open_page("/ledger")
-    page.wait_for_selector("tbody tr")
-    assert page.locator("tbody tr").count() == len(EXPERIMENTS)
+    page.wait_for_selector(".claims li")
+    assert page.locator(".claims li").count() == len(EXPERIMENTS)
     own = sum(claim.paper == "raft2021" for claim in EXPERIMENTS.values())
     page.get_by_label("paper").select_option(label="Shi et al. 2020 (RAFT)")
     assert page.get_by_role("status").filter(has_text=f"{own} of {len(EXPERIMENTS)} claims").count() == 1
     page.reload()
-    page.wait_for_selector("tbody tr")
-    assert page.locator("tbody tr").count() == own
+    page.wait_for_selector(".claims li")
+    assert page.locator(".claims li").count() == own
     page.get_by_role("link", name="raft2021-thm4.1").click()
     page.get_by_role("heading", name="raft2021-thm4.1").wait_for()
     page.go_back()
-    page.wait_for_selector("tbody tr")
-    assert page.locator("tbody tr").count() == own
+    page.wait_for_selector(".claims li")
+    assert page.locator(".claims li").count() == own
+
+
+def test_a_claim_is_searched_and_has_one_verdict(open_page):
+    page = open_page("/ledger?verdict=does+not+hold+here")
+    page.wait_for_selector(".claims li")
+    assert set(page.locator(".claims .badge").all_inner_texts()) == {"does not hold here"}
+    lines = "(all) => all.map((one) => one.getClientRects().length)"
+    assert set(page.eval_on_selector_all(".claims .badge", lines)) == {1}  # none is broken in half
+    page.get_by_label("search").fill("imagenet  DIRECTPRED")
+    (found,) = page.locator(".claims li").all_inner_texts()
+    assert "2.6 points lower" in found
+    assert "72.4 % against 69.9 % on ImageNet" in found
+    page.get_by_role("link", name="tian2021-tbl9").click()
+    page.wait_for_selector(PLOT)
+    assert page.locator(".badge").all_inner_texts() == ["does not hold here"]
+    page.get_by_text("Other scales and notes").click()
+    page.wait_for_function("() => document.querySelector('details[open] .main-svg').clientWidth > 1000")
+    page.get_by_role("link", name="All claims").click()
+    assert page.get_by_label("search").input_value() == "imagenet  DIRECTPRED"
 
 
 @pytest.mark.parametrize("scheme", ["light", "dark"])
@@ -175,7 +194,7 @@ def test_the_ledger_is_narrowed_and_a_claim_opened(open_page):
 )
 def test_nothing_serious_for_screen_readers(path, scheme, open_page):
     page = open_page(path, color_scheme=scheme)
-    page.wait_for_selector("tbody tr" if path == "/ledger" else PLOT)
+    page.wait_for_selector(".claims li" if path == "/ledger" else PLOT)
     found = Axe().run(page).response["violations"]
     serious = [
         (one["id"], [node["html"][:200] for node in one["nodes"]])
@@ -192,7 +211,7 @@ PATHS = ["/dynamics/mode", "/dynamics/matrices", "/runs", "/runs/no-predictor", 
 def test_a_telephone_need_not_scroll_sideways(path, open_page):
     page = open_page(path)
     page.set_viewport_size({"width": 390, "height": 800})
-    page.wait_for_selector("tbody tr" if path == "/ledger" else PLOT)
+    page.wait_for_selector(".claims li" if path == "/ledger" else PLOT)
     page.wait_for_function("() => document.documentElement.scrollWidth <= 390")
     ends = (
         "(all) => all.filter((one) => one.checkVisibility()).map((one) => one.getBoundingClientRect().right)"

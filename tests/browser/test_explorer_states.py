@@ -151,7 +151,7 @@ def test_the_phase_diagram_has_its_trained_networks_and_no_sliders_for_its_axes(
 @pytest.mark.parametrize("way", ["back", "link"])
 def test_the_ledger_comes_with_the_package_and_keeps_the_place_in_its_list(way, page):
     page.goto("/ledger")
-    expect(page.locator("tbody tr")).to_have_count(len(EXPERIMENTS))
+    expect(page.locator(".claims li")).to_have_count(len(EXPERIMENTS))
     link = page.get_by_role("link", name="raft2021-thm4.1")
     link.scroll_into_view_if_needed()
     place = page.evaluate("() => scrollY")

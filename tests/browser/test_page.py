@@ -5,6 +5,7 @@ import pytest
 from stopgrad.lab.page import __main__ as ledger_page
 from stopgrad.lab.page import html
 
+UNFOLD = "() => document.querySelectorAll('details').forEach((one) => { one.open = true; })"
 COUNTS = """() => {
     const all = [...document.querySelectorAll('.plot')];
     return [all.length, all.filter((one) => one.querySelector('.main-svg')).length];
@@ -45,6 +46,7 @@ def test_a_figure_is_drawn_as_it_comes_near(opened):
 
 
 def test_all_are_drawn_to_be_printed(opened):
+    opened.evaluate(UNFOLD)
     opened.pdf()
     every, drawn = opened.evaluate(COUNTS)
     assert drawn == every
@@ -54,6 +56,7 @@ def test_what_a_filter_hides_is_not_drawn_to_be_printed(opened):
     opened.get_by_label("does not hold here").check()
     opened.pdf()
     opened.get_by_role("radio", name="all").first.check()
+    opened.evaluate(UNFOLD)
     plots = opened.locator(".is-holds > #zhang2022-infonce .plot").all()  # one for each scale
     assert plots
     for plot in plots:
@@ -66,7 +69,7 @@ def test_what_a_filter_hides_is_not_drawn_to_be_printed(opened):
 def test_a_verdict_and_a_paper_choose_what_is_shown(opened):
     all_of_it = shown(opened)
     opened.get_by_label("does not hold here").check()
-    verdicts = opened.locator("main td:nth-child(3) .badge:visible")  # the next column is that of photographs
+    verdicts = opened.locator("main td:nth-child(3) .badge:visible")
     assert set(verdicts.all_inner_texts()) == {"does not hold here"}
     fails = shown(opened)
     opened.get_by_label("Tian").check()

@@ -48,8 +48,8 @@ def test_every_claim_is_listed(ledger):
     assert [claim["id"] for claim in listed] == list(EXPERIMENTS)
     verdicts = {claim["id"]: (claim["verdict"], claim["tone"]) for claim in listed}
     assert verdicts["tian2021-fig3"] == ("holds", "good")
-    scales = {claim["id"]: [one["where"] for one in claim["verdicts"]] for claim in listed}
-    assert (scales["tian2021-fig3"], scales["tian2021-tbl1"][0]) == (["computed"], "on digits")
+    scales = {claim["id"]: claim["where"] for claim in listed}
+    assert (scales["tian2021-fig3"], scales["tian2021-tbl9"]) == ("computed", "on photographs")
     assert {claim["id"] for claim in listed if not claim["shipped"]} >= set(SHOWN)
     assert next(claim for claim in listed if claim["id"] == "tian2021-tbl1")["shipped"]
 
@@ -62,6 +62,15 @@ def test_a_claim_is_that_of_the_page(ledger):
         "html": html.experiment(row),
         "command": "stopgrad reproduce tian2021-fig4",
     }
+
+
+def test_the_command_of_a_claim_is_that_of_its_verdict(ledger):
+    client, _ = ledger
+    tried, never = (client.get(f"/api/ledger/tian2021-{name}").json() for name in ("tbl9", "symmetric"))
+    assert "--scale photographs" in tried["command"]
+    assert "--scale imagenet" in never["command"]
+    assert "repeats them" in tried["html"]
+    assert "repeats them" not in never["html"]
 
 
 def test_networks_trained_over_the_axes_of_a_phase_diagram(ledger, tmp_path):

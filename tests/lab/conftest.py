@@ -1,10 +1,12 @@
 """Trials that take no time: the frame is tested without training."""
 
+import sys
 from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import nullcontext
 from copy import deepcopy
 from functools import partial
+from pathlib import Path
 
 import pytest
 
@@ -16,6 +18,8 @@ from stopgrad.lab.ledger.trials import run_trial
 from stopgrad.lab.papers.tian2021.integral import integral
 
 from ..theory.shared_views import views_drawn_once  # noqa: F401  (a fixture)
+
+sys.path.append(str(Path(__file__).parents[2]))  # for the benchmark of forecasts
 
 
 class InThisProcess(nullcontext):

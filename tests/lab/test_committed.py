@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from benchmarks.forecasts import record
 from stopgrad.lab.ledger import runner
 from stopgrad.lab.ledger.comparison import FIRST_RECIPE, Comparison, try_rate
 from stopgrad.lab.ledger.deciding import to_decide
@@ -15,7 +16,7 @@ from stopgrad.lab.ledger.scale import OWN_SPLIT_RULES, SCALES
 from stopgrad.lab.ledger.store import DEFAULT, TrialStore
 from stopgrad.lab.page import __main__ as command
 from stopgrad.lab.page import comparison as shown
-from stopgrad.lab.page import html, measures, shipped, tables
+from stopgrad.lab.page import html, measures, shipped, tables, verdict
 from stopgrad.lab.papers import EXPERIMENTS
 from stopgrad.lab.papers.halvagal2023.isoloss import CHOSEN_ON
 
@@ -64,20 +65,56 @@ def test_the_hours_that_would_decide_a_claim_are_not_called_core_hours_after_a_g
         EXPERIMENTS["tian2021-tbl6"].at(replace(SCALES["photographs"], images=CHOSEN_ON)), committed
     )
     records = {
-        arm: {seed: replace(record, hardware="Some GPU and CPU (AVX2)") for seed, record in own.items()}
+        arm: {seed: replace(trial, hardware="Some GPU and CPU (AVX2)") for seed, trial in own.items()}
         for arm, own in row.records.items()
     }
     assert "more hours with a GPU" in to_decide(replace(row, records=records))
 
 
-@pytest.mark.parametrize("pictures", [False, pytest.param(True, marks=pytest.mark.slow)])
-def test_the_committed_page_is_what_the_committed_store_gives(pictures, committed, monkeypatch, capsys):
+@pytest.fixture(scope="module")
+def rows(committed) -> list[Row]:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(command, "TrialStore", lambda _: committed)
+        return command.read(committed.folder)
+
+
+def test_the_package_has_the_verdicts_of_the_store(rows):
+    found = [claim["summary"] for claim in shipped.read().values()]
+    assert found == [shipped.summary(row) for row in rows], f"run `{tables.COMMAND}`"
+
+
+@pytest.mark.slow
+def test_the_page_of_the_committed_store_can_be_built(rows):
     """Pictures take most of the time; the tests of the papers' figures draw made-up results."""
+    assert html.render(rows).count("<section") > len(rows)
+
+
+def test_the_record_of_forecasts_is_what_the_stored_trials_give(rows, monkeypatch):
     monkeypatch.chdir(ROOT)
-    monkeypatch.setattr(command, "TrialStore", lambda folder: {committed.folder: committed}[ROOT / folder])
-    if not pictures:
-        monkeypatch.setattr(html, "render", lambda *_: "")
-    assert command.main(["--check"]) == 0, capsys.readouterr().err
+    for path, text in record.files(rows).items():
+        assert path.read_text(encoding="utf-8") == text, "run `python -m benchmarks.forecasts --write`"
+
+
+def test_a_verdict_and_its_reason_are_of_one_scale(rows):
+    (row,) = (row for row in rows if row.experiment.id == "tian2021-tbl9")
+    said = verdict.summarise(row)
+    assert (said.outcome, said.where) == ("does not hold here", "on photographs")
+    assert '2.6 points lower with "directpred" than with "learned, no EMA, rate x30"' in said.why
+    assert said.paper == "72.4 % against 69.9 % on ImageNet"
+    assert said.ours == "50.3 % against 53.1 % on photographs"
+
+
+def test_no_reason_is_the_raw_output_of_a_rule(rows):
+    for row in rows:
+        why = verdict.summarise(row).why
+        assert not re.search(r"linear_probe|\b[zph]\.\w|must be|n = \d", why), why
+
+
+def test_notes_explain_failures_on_digits_and_verdicts_on_photographs(rows):
+    for row in rows:
+        assert row.experiment.tried or tables.outcome(row) != "does not hold here", row.experiment.id
+        if row.photographs and row.photographs.verdict:
+            assert row.photographs.experiment.compared, row.experiment.id
 
 
 def test_the_script_of_the_page_can_draw_every_picture_of_the_committed_trials(committed):
@@ -116,10 +153,7 @@ def test_the_table_of_methods_is_what_the_committed_store_gives(page, committed)
     assert printed == [{column: row[column] for column in printed[0]} for row in stored]
 
 
-@pytest.mark.ci
-def test_the_package_has_the_verdicts_of_the_store_and_every_column_is_explained():
-    rows = command.read(ROOT / DEFAULT)
-    assert [claim["summary"] for claim in shipped.read().values()] == [shipped.summary(row) for row in rows]
+def test_every_column_is_explained(rows):
     for row in rows:
         names = tables.shown_measures(row)
         legend = " ".join(measures.legend(row.experiment, names))

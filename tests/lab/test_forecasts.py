@@ -1,21 +1,17 @@
 """The experiment that compares forecasts of a collapse with trainings on features."""
 
-import json
-from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 import torch
 
+from benchmarks.forecasts import __main__ as command
+from benchmarks.forecasts import design, normalised, record
+from benchmarks.forecasts.stacked import train_together
 from stopgrad.config.parse import merge
-from stopgrad.diagnostics.theory_record import Tally, shipped
+from stopgrad.diagnostics.theory_record import Tally
 from stopgrad.lab.ledger.features.cache import Features, Labelled
-from stopgrad.lab.ledger.forecasts import __main__ as command
-from stopgrad.lab.ledger.forecasts import design, normalised
-from stopgrad.lab.ledger.forecasts.stacked import train_together
 from stopgrad.lab.ledger.schema import Result
-from stopgrad.lab.page import __main__ as page
-from stopgrad.lab.page.theory_vs_runs import record
 
 
 @pytest.fixture(autouse=True)
@@ -96,13 +92,3 @@ def test_scores_leave_out_runs_without_a_forecast():
     said = {"theory.rank": [1, 2, 8, None], "theory.collapsed": [1, 1, 0, None]}
     measured = {"z.effective_rank": [5, 7, 2, 1], "z.collapsed": [0, 0, 1, 1]}
     assert record.scores(Result({}, said | measured), "theory") == ("2", "1", "-0.50", "5.0")
-
-
-def test_the_shipped_record_is_what_the_stored_trials_on_features_give(monkeypatch):
-    """The test of the committed pages compares this whole file, with digits and photographs."""
-    monkeypatch.chdir(Path(__file__).parents[2])
-    monkeypatch.setattr(page.markdown, "pages", lambda _: {})
-    counted = json.loads(page.pages([])[record.SHIPPED])
-    for family in design.DRAWS:
-        for model in design.CHANGES:
-            assert Tally(**counted[family][model]) == shipped()[family].tallies[model]

@@ -6,7 +6,7 @@ import pytest
 
 from stopgrad.config.adapt import AdaptSettings, validate_adapt
 from stopgrad.config.parse import assignment, merge
-from stopgrad.config.reference import groups, page
+from stopgrad.config.reference import MADE, groups, page
 from stopgrad.config.resolve import resolve
 from stopgrad.errors import UsageError
 from stopgrad.methods.catalog import CATALOG
@@ -88,7 +88,8 @@ def test_a_part_a_single_one_and_none():
 
 def test_the_page_is_that_of_the_code():
     text = (Path(__file__).parents[2] / "docs/reference/settings.md").read_text()
-    assert text == page(text), "run `make settings`"
+    assert text.endswith(MADE), "the tables are added when the site is built"
+    text = page(text)
     rows = [line for line in text.splitlines() if line.startswith("| `")]
     assert len(rows) == len(ALL) + sum(len(group.settings) for group in groups("adapt"))
     assert all(line.replace("\\|", "").count("|") == 5 for line in rows)

@@ -1,7 +1,6 @@
-"""Generate the reference of all settings from their classes, for `stopgrad settings` and a page in docs/."""
+"""Generate the reference of all settings from their classes, for `stopgrad settings` and for the site."""
 
 import re
-import sys
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from functools import cache
@@ -13,7 +12,6 @@ import yaml
 from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 
-from stopgrad._utils.files import write_text
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.config.auto import photographs
 from stopgrad.config.layers import KINDS
@@ -28,7 +26,7 @@ from stopgrad.migrations.settings import OLD_INTERPOLATION, ONLY_FOR_OLD_RUNS
 BOUNDS = {"ge": "at least", "gt": "above", "le": "at most", "lt": "below"}
 NAMES = {str: "text", int: "whole number", float: "number", bool: "true or false", Path: "path"}
 
-MADE = "<!-- made by: make settings -->\n"
+MADE = "<!-- `make docs` adds the tables here. -->\n"
 """Marks the start of the generated part of the page."""
 ADAPT = "adapt"
 LAST = (*OPTIONS, "views")
@@ -222,8 +220,3 @@ def _yaml(value: Any) -> str:
 
 def _escaped(text: str) -> str:
     return text.replace("|", "\\|").replace("<", "&lt;")
-
-
-if __name__ == "__main__":
-    place = Path(sys.argv[1])
-    write_text(place, page(place.read_text(encoding="utf-8")))

@@ -1,6 +1,6 @@
 """How often the theory's forecast of a collapse was right, and where it beats always answering "no".
 
-`python -m stopgrad.lab.page --write` counts the stored trials into `FILE`. Reading it needs no torch.
+`python -m benchmarks.forecasts --write` counts the stored trials into `FILE`. Reading it needs no torch.
 """
 
 import json

@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from stopgrad.lab.ledger.rows import Row
 
 SHIPPED = '<p class="note">These results come with the package. The command below repeats them.</p>'
+NOT_RUN = '<p class="note">The command below would run the trials.</p>'
 
 
 class Claims:
@@ -39,12 +40,14 @@ class Claims:
             before_drawing()
             from stopgrad.lab.page import html
 
-            content = html.experiment(self.rows[name])
+            summary, content = shipped.summary(self.rows[name]), html.experiment(self.rows[name])
+            content += "" if self.rows[name].finished else NOT_RUN
         elif name in shipped.read():
-            content = shipped.read()[name]["html"] + SHIPPED
+            summary, content = (shipped.read()[name][part] for part in ("summary", "html"))
+            content += NOT_RUN if summary["where"] == "not run" else SHIPPED
         else:
             raise HTTPException(404, f"no claim '{name}'")
-        return {"id": name, "html": content, "command": f"stopgrad reproduce {name}"}
+        return {"id": name, "html": content, "command": summary["command"]}
 
     def picture(self, name: str) -> dict[str, Any] | None:
         """Return the data of a claim's picture, or None if there are no results to draw."""

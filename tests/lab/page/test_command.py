@@ -1,5 +1,7 @@
 """`python -m stopgrad.lab.page`, which writes and checks the pages."""
 
+import json
+import lzma
 import re
 from dataclasses import replace
 from pathlib import Path
@@ -9,6 +11,7 @@ import pytest
 from stopgrad.lab.ledger.scale import SCALES
 from stopgrad.lab.ledger.store import TrialStore
 from stopgrad.lab.page import __main__ as command
+from stopgrad.lab.page import markdown, shipped
 
 from .made_up import NUMBERS, cells, exact, trained
 
@@ -19,6 +22,8 @@ def pages(store, fill, tmp_path, monkeypatch) -> Path:
     made = {experiment.id: experiment for experiment in (trained(), exact())}
     monkeypatch.setattr(command, "EXPERIMENTS", made)
     monkeypatch.chdir(tmp_path)
+    shipped.IN_CLONE.parent.mkdir(parents=True)
+    monkeypatch.setattr(shipped, "read", lambda: json.loads(lzma.decompress(shipped.IN_CLONE.read_bytes())))
     fill(*made.values())
     assert command.main(["--store", "store", "--write"]) == 0
     return tmp_path / "docs/results"
@@ -35,12 +40,13 @@ def test_check_passes_on_what_write_wrote(pages):
 
 
 def test_each_paper_has_a_page_that_the_overview_links_to(pages):
-    overview = (pages / "ledger.md").read_text()
+    site = markdown.pages(command.read(Path("store")))
+    overview = site["ledger.md"]
     assert "-made" not in overview
     assert "- rules corrected after their first results: 0 of 2\n" in overview
     for paper in ("tian2021", "zhang2022"):
         assert f"](ledger/{paper}.md)" in overview
-        assert re.findall(r"### (.*)", (pages / f"ledger/{paper}.md").read_text()) == [f"{paper}-made"]
+        assert re.findall(r"### (.*)", site[f"ledger/{paper}.md"]) == [f"{paper}-made"]
 
 
 def test_photographs_stand_beside_digits_and_the_page_says_where_they_disagree(pages, store, fill):
@@ -48,24 +54,23 @@ def test_photographs_stand_beside_digits_and_the_page_says_where_they_disagree(p
     spread = {"z.collapsed": 0.0, "linear_probe": 0.25}
     fill(trained().at(photographs), numbers=NUMBERS | {("plain", s): spread for s in (1, 2)})
     assert command.main(["--store", "store", "--write"]) == 0
-    page = "".join(path.read_text() for path in pages.rglob("*.md"))
-    assert cells(page, "[zhang2022-made](#zhang2022-made)")[2:4] == ["holds", "does not hold here"]
-    assert cells(page, "[zhang2022-made](#zhang2022-made)")[-2:] == ["6 min", "6 min"]
+    page = markdown.render(command.read(Path("store")))
+    assert cells(page, "[zhang2022-made](#zhang2022-made)")[2:4] == ["does not hold here", "on photographs"]
     assert f"- time on photographs: {(4 * 90 + 2) / 3600:.3g} hours of a core" in page
-    assert cells(page, "[tian2021-made](#tian2021-made)")[3] == "–"  # it trains nothing
+    assert cells(page, "[tian2021-made](#tian2021-made)")[3] == "computed"
     assert "- photographs: 24 images, 2 classes, abc\n" in page
     assert "the same verdict for 0 of 1 claims that both decide; they disagree on zhang2022-made\n" in page
     assert cells(page, "arm | linear probe")[:3] == ["arm", "linear probe", "photographs: linear probe"]
     assert cells(page, "plain")[:3] == ["plain", "35.0 ± 7.1 %", "25.0 ± 0.0 %"]
-    assert "<h3>On photographs</h3>" in (pages / "ledger.html").read_text()
+    assert "<h3>On digits</h3>" in (pages / "ledger.html").read_text()
 
 
-def test_features_have_a_column_and_images_of_their_own(pages, fill):
+def test_features_have_images_of_their_own(pages, fill):
     spread = {("plain", s): {"z.collapsed": 0.0, "linear_probe": 0.25} for s in (1, 2)}
     fill(trained().at(replace(SCALES["photographs"], images="some images")))
     fill(trained().at(replace(SCALES["features"], images="other images")), numbers=NUMBERS | spread)
-    line = cells(command.markdown.render(command.read(Path("store"))), "[zhang2022-made](#zhang2022-made)")
-    assert line[2:5] == ["holds", "holds", "does not hold here"]
+    row, _ = command.read(Path("store"))
+    assert [one.verdict.outcome for one in row.elsewhere.values()] == ["holds", "does not hold here"]
 
 
 def test_a_second_store_gets_a_page_with_its_own_photographs(pages, store, fill, monkeypatch, capsys):
@@ -100,28 +105,10 @@ def test_a_second_store_without_photographs_is_one_line_and_status_2(pages, caps
     assert said.count("\n") == 1
 
 
-def test_check_names_the_first_difference_after_one_number_changed(pages, store, capsys):
-    change(store, "0.00789", "0.00678")
+def test_check_names_the_claim_whose_verdict_has_changed(pages, store, capsys):
+    change(store, "0.00789", "0.789")
     assert command.main(["--store", "store", "--check"]) == 1
-    said = capsys.readouterr().err
-    assert "tian2021.md" in said
-    assert any(line.startswith("-") and "0.00789" in line for line in said.splitlines())
-    assert any(line.startswith("+") and "0.00678" in line for line in said.splitlines())
-
-
-def test_check_fails_where_the_page_is_not_there_or_ends_elsewhere(pages, capsys):
-    page = (pages / "ledger.md").read_text()
-    (pages / "ledger.md").write_text(page + "more\n")
-    assert command.main(["--store", "store", "--check"]) == 1
-    assert "\n-more\n" in capsys.readouterr().err
-    (pages / "ledger.md").write_text(page.removesuffix("\n"))
-    assert command.main(["--store", "store", "--check"]) == 1
-    assert "ledger.md: is not what the store gives\n" in capsys.readouterr().err
-    (pages / "ledger.md").unlink()
-    assert command.main(["--store", "store", "--check"]) == 1
-    said = capsys.readouterr().err
-    assert "ledger.md: is missing\n" in said
-    assert "+# The ledger of claims" in said
+    assert "tian2021-made is not what the store gives" in capsys.readouterr().err
 
 
 def test_check_fails_where_the_html_cannot_be_built(pages, monkeypatch, capsys):

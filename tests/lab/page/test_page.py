@@ -1,26 +1,32 @@
 import re
 from dataclasses import replace
 from html import escape
-from pathlib import Path
 
 import pytest
 
 from stopgrad.lab.ledger import prediction
 from stopgrad.lab.ledger.rows import Row
-from stopgrad.lab.ledger.rules import After, Always, Greater, HoldsIf
+from stopgrad.lab.ledger.rules import (
+    After,
+    Always,
+    Collapses,
+    Given,
+    Greater,
+    HoldsIf,
+    Indistinguishable,
+    Unreachable,
+)
 from stopgrad.lab.ledger.scale import SCALES
-from stopgrad.lab.ledger.schema import Arm, Experiment, Result, Trial
+from stopgrad.lab.ledger.schema import FULL_SCALES, Arm, Experiment, Result, Trial
 from stopgrad.lab.ledger.source import source_of
 from stopgrad.lab.ledger.statistics import summarise
 from stopgrad.lab.ledger.store import Record, TrialStore
-from stopgrad.lab.page import __main__ as command
-from stopgrad.lab.page import arms, html, markdown, measures, tables
+from stopgrad.lab.page import arms, html, markdown, measures, tables, verdict
 from stopgrad.lab.papers import EXPERIMENTS
 from stopgrad.lab.papers.tian2021.integral import integral
 
 from .made_up import NUMBERS, cells, exact, read, trained
 
-ROOT = Path(__file__).parents[3]
 HOSTILE = "<script>alert(1)</script> [x](javascript:alert) | a & `b` *c*"
 
 
@@ -76,27 +82,6 @@ def test_what_was_tried_is_shown_only_while_a_claim_does_not_hold(store, fill, b
     ) == shown
 
 
-def committed_claims():
-    pages = (ROOT / command.PAGE.parent).glob("ledger/*.md")
-    return [claim for page in pages for claim in page.read_text(encoding="utf-8").split("\n### ")]
-
-
-def test_every_claim_that_does_not_hold_on_the_committed_page_says_what_was_tried():
-    sections = committed_claims()
-    failed = [section for section in sections if "\nVerdict, on digits: **does not hold here**" in section]
-    assert failed
-    assert [section.split()[0] for section in failed if "\nWhat was tried on digits: " not in section] == []
-
-
-def test_every_verdict_on_photographs_on_the_committed_page_is_compared_with_digits():
-    sections = committed_claims()
-    begun = [section for section in sections if "\nOn photographs: " in section]
-    assert begun
-    for section in begun:
-        decided = f"\nOn photographs: **{tables.NOT_RUN}**" not in section
-        assert ("\nDigits and photographs: " in section) == decided, section.split()[0]
-
-
 def test_what_theory_says_stands_in_the_row(store, fill):
     arms = (Arm("learned", {"method": "byol-lp"}), Arm("plain", {"method": "simsiam-mirror"}))
     experiment = trained(arms=arms, base={"data": {"name": "digits"}})
@@ -138,24 +123,12 @@ def test_a_rule_is_read_so_far_on_the_seeds_that_all_arms_have(store, fill):
     assert "5 of 6 trials are there; on the finished seeds: holds (all 3 checks pass)" in page
 
 
-def test_a_claim_that_needs_images_does_not_wait_for_features(store):
-    (row,) = read(store, replace(trained(), id="raft2021-fig3"))
-    assert tables.outcome_at(row, "features") == "not reachable here"
-    assert tables.outcome_at(row, "photographs") == "not run yet"
-
-
 def test_missing_trials_are_told_and_what_is_there_is_shown(store, fill):
     fill(trained(), without=[("plain", 2)])
     rows = read(store, trained())
     page = markdown.render(rows)
-    assert cells(page, "[zhang2022-made](#zhang2022-made)")[2:] == [
-        "not finished",
-        "not run yet",
-        "–",
-        "4.5 min",
-        "–",
-    ]
-    assert "Verdict, on digits: **not finished**: 3 of 4 trials are there" in page
+    line = cells(page, "[zhang2022-made](#zhang2022-made)")
+    assert line[2:] == ["not finished", "on digits", "3 of 4 trials are finished."]
     assert cells(page, "plain")[1] == "30.0 % (n = 1)"
     assert cells(page, "all")[1:] == ["0", "0", "0", "0", "0", "1", "1"]
     assert "3 of 4 trials are there" in html.render(rows)
@@ -178,7 +151,6 @@ def test_two_builds_give_equal_bytes(store, fill):
 
 
 def test_html_alone_says_what_older_source_code_has_made(store, fill):
-    """The Markdown page is committed, so that a change of the code must not change it."""
     fill(exact())
     (row,) = read(store, exact())
     today = source_of(Trial("exact", {}, integral))
@@ -248,33 +220,66 @@ def test_the_measures_of_a_rule():
     assert measures.read_by(rule) == ("linear_probe", "z.collapsed", "p.healthy", "left")
 
 
-def test_the_list_of_claims_says_where_more_seeds_are_needed(store, fill):
-    there = trained().at(replace(SCALES["photographs"], images="24 images, 2 classes, abc"))
+REVERSED = NUMBERS | {("plain", s): NUMBERS["plain", s] | {"linear_probe": 0.9 + s / 10} for s in (1, 2)}
+NOISY = NUMBERS | {("plain", 2): NUMBERS["plain", 2] | {"linear_probe": 0.95}}
+
+
+@pytest.mark.parametrize(("scale", "numbers", "outcome", "where", "others"), [
+    ("photographs", REVERSED, "does not hold here", "on photographs", "On digits (smaller) it holds."),
+    ("photographs", NOISY, "holds", "on digits", "On photographs (larger) it is undecided."),
+    ("photographs", NUMBERS, "holds", "on photographs", ""),
+    ("features", REVERSED, "holds", "on digits", "On features (smaller) it does not hold."),
+    ("features", NOISY, "holds", "on digits", ""),
+])  # fmt: skip
+def test_the_verdict_is_that_of_the_largest_scale_that_decides(
+    scale, numbers, outcome, where, others, store, fill
+):
+    there = trained().at(replace(SCALES[scale], images="24 images, 2 classes, abc"))
     fill(trained())
-    fill(there, numbers=NUMBERS | {("plain", 2): NUMBERS["plain", 2] | {"linear_probe": 0.95}})
-    on_digits, on_photographs = read(store, trained(), there)
-    table = tables.claims([on_digits, replace(on_digits, photographs=on_photographs)])
-    assert [line[table.head.index("needs")] for line in table.rows] == ["–", "more seeds on photographs"]
+    fill(there, numbers=numbers)
+    here, elsewhere = read(store, trained(), there)
+    row = replace(here, **{scale: elsewhere})
+    said = verdict.summarise(row)
+    assert (said.outcome, said.where, said.others) == (outcome, where, others)
+    assert tables.claims([row]).rows[0][2:4] == (outcome, where)
+    first_screen, _, folded = html.experiment(row).partition("<details>")
+    assert first_screen.count('class="badge') == 1
+    assert f"On {scale}: <b>{elsewhere.verdict.outcome}</b>" in folded
 
 
-def test_each_verdict_stands_beside_its_scale(store, fill):
-    slow = replace(
-        trained(), rule=After(10**6, Greater("plain", "learned", "linear_probe")), scale="features"
-    )
+@pytest.mark.parametrize(("rule", "why"), [
+    (Greater("plain", "learned", "linear_probe"), "50.0 points lower with \"plain\" than with \"learned\""),
+    (Greater("learned", "plain", "linear_probe", by=0.6), "needs a lead of more than 60.0 points"),
+    (After(10**6, Greater("plain", "learned", "linear_probe")), "which can take longer runs than ours"),
+    (Indistinguishable("learned", "plain", "linear_probe", 0.05), "a difference of less than 5.0 points"),
+    (Collapses("learned"), 'The projections of "learned" collapse on 0 of 2 seeds, but'),
+    (Always("plain", "linear_probe", low=0.5), "but the claim needs at least 50.0 %"),
+    (Given(Unreachable("no"), Collapses("learned")), "but this set-up cannot show the effect"),
+])  # fmt: skip
+def test_the_reason_is_a_plain_sentence(rule, why, store, fill):
     fill(trained(), numbers={key: own | {"steps": 10} for key, own in NUMBERS.items()})
-    here, there = read(store, trained(), slow)
-    row = replace(here, features=there)
-    page = markdown.render([row])
-    assert cells(page, "id")[2:6] == ["computed or on digits", "on photographs", "on features", "needs"]
-    assert tables.claims([row]).rows[0][2:6] == (
-        "holds",
-        "not run yet",
-        "undecided",
-        "longer runs on features",
-    )
-    assert cells(page, "all, on features")[1:] == ["0", "0", "0", "0", "1", "1"]
-    assert "On features: **undecided**" in page
-    assert 'On features: <span class="badge none">undecided</span>' in html.experiment(row)
+    (row,) = read(store, trained(rule=rule))
+    assert why in verdict.summarise(row).why
+
+
+@pytest.mark.parametrize("scale", ["digits", "photographs", *FULL_SCALES])
+def test_no_check_asks_for_what_the_papers_own_figures_fail(scale):
+    def leaves(rule):
+        inner = getattr(rule, "rules", None) or [
+            getattr(rule, name) for name in ("general", "check") if hasattr(rule, name)
+        ]
+        return [leaf for one in inner for leaf in leaves(one)] if inner else [rule]
+
+    checked = 0
+    for claim in EXPERIMENTS.values():
+        assert bool(claim.paper_data) >= bool(claim.paper_numbers), claim.id
+        _, theirs = claim.paper_at.get(scale, ("", claim.paper_numbers))
+        for check in leaves(claim.rule_at.get(scale, claim.rule)):
+            if check.reads() and all(measure in theirs.get(arm, {}) for arm, measure in check.reads()):
+                checked += 1
+                numbers = {arm: {None: own} for arm, own in theirs.items()}
+                assert check.judge(numbers).outcome == "holds", (claim.id, str(check))
+    assert checked > 80
 
 
 def test_the_prediction_for_photographs_has_columns_of_its_own(store, fill):

@@ -4,13 +4,13 @@ from dataclasses import replace
 
 import pytest
 
+from benchmarks.forecasts import pairs, section
 from stopgrad.lab.ledger import prediction as exact
 from stopgrad.lab.ledger.prediction import trials
 from stopgrad.lab.ledger.rows import Row, read_row
 from stopgrad.lab.ledger.schema import Result
 from stopgrad.lab.ledger.store import Record
-from stopgrad.lab.page import html, markdown
-from stopgrad.lab.page.theory_vs_runs import pairs, section
+from stopgrad.lab.page import markdown
 from stopgrad.methods.target import Same
 from stopgrad.postmortem.counterpart import counterpart
 
@@ -72,13 +72,18 @@ def test_the_matrix_counts_each_trial_once():
     assert said.endswith("Always predicting 'not collapsed' would be right in 2 trials.")
 
 
+def as_text(rows):
+    parts = section.content(rows)
+    return "\n".join(line for _, text, tables, _ in parts for line in (text, *map(markdown.table, tables)))
+
+
 def test_the_page_says_what_was_counted():
     one = experiment(NONE, LEARNED, RAFT)
     predictions = {("byol-np", 1): theory(True), ("byol-lp", 1): theory(False, arrived=0.0, epochs=90.0)}
     results = {(arm, 1): outcome(arm == "byol-lp") for arm in ("byol-np", "byol-lp", "raft")}
     results["byol-lp", 2] = outcome(False)
     rows = rows_of(one, results=results, predictions=predictions)
-    text = markdown.render(rows)
+    text = as_text(rows)
     assert "| predicted: collapsed | 0 | 1 |" in text
     assert "| predicted: not collapsed | 1 | 0 |" in text
     assert "| linear predictor, EMA | 1 | 0 | 1 | 0 |" in text
@@ -86,8 +91,7 @@ def test_the_page_says_what_was_counted():
     assert "The theory does not cover 1 arms" in text
     assert "The predictions of 1 trials are not computed yet" in text
     assert "| pairing: the theory only covers" in text
-    _, page = html.render(rows).split('<section id="beside">')
-    assert page.count("<figure>") == 2
+    assert section.page(rows).count("<figure>") == 2
 
 
 def test_photographs_are_counted_apart_from_digits():
@@ -109,9 +113,7 @@ def test_photographs_are_counted_apart_from_digits():
 def test_missing_trials_are_no_error(store):
     one = experiment(NONE, RAFT)
     for rows in ([], [read_row(one, store)], rows_of(one, results={("byol-np", 1): outcome(True)})):
-        text = markdown.render(rows)
-        assert "No trial has both" in text
-        assert "No trial has both" in html.render(rows)
+        assert "No trial has both" in section.page(rows)
         assert section.spectrum_figure(pairs.collect(rows)).data == []
         assert section.time_figure(pairs.collect(rows)).data == []
 

@@ -3,9 +3,21 @@ import { fill } from "./markup.js";
 import { ask, copier, make, plotly, ROOT } from "./page.js";
 
 const FILTERS = ["paper", "verdict"];
+const SEARCHED = ["id", "title", "claim", "section", "paper", "why"];
 
-// What a filter can match. A claim has a verdict for each scale.
-const values = (claim, key) => (key === "verdict" ? claim.verdicts : [claim]).map((one) => one[key]);
+/** A claim as an item of a list: its verdict, why, and the figures that decided. */
+export function item(claim) {
+  const figures = [["the paper", claim.theirs], ["ours", claim.ours]].filter(([, text]) => text);
+  return make("li", {},
+    make("div", {}, make("span", { className: `badge ${claim.tone}`, textContent: claim.verdict }),
+      make("div", { className: "note", textContent: claim.where })),
+    make("div", {},
+      make("a", { href: `${ROOT}ledger/${claim.id}` }, make("b", { textContent: claim.title }), " ", make("small", { textContent: claim.id })),
+      make("p", { textContent: claim.claim }),
+      make("p", { className: "why", textContent: `${claim.why} ${claim.others}` })),
+    make("dl", {}, ...(figures.length ? [["compared", claim.compared], ...figures] : []).flatMap(
+      ([name, text]) => [make("dt", { textContent: name }), make("dd", { textContent: text })])));
+}
 
 export class Ledger {
   static filters = ""; // the query of the list that was shown last
@@ -22,21 +34,21 @@ export class Ledger {
     document.title = "Ledger – stopgrad explorer";
     this.claims = await ask(`${ROOT}api/ledger`);
     const heading = make("section", {}, make("h1", { textContent: "The ledger of claims" }), make("p", {
-      textContent: "What the papers claim, theorem by theorem and figure by figure, and whether it holds in our experiments.",
+      textContent: "What the papers claim, and whether it holds in our experiments. A verdict is that of the largest scale that "
+        + "has decided the claim. Our networks are small, so “does not hold here” does not refute a paper.",
     }));
     this.selects = FILTERS.map((key) => this.filter(key, query.get(key)));
-    this.rows = make("tbody");
-    const head = ["claim", "", "verdict", "what decided", "seeds"].map((textContent) => make("th", { textContent, scope: "col" }));
+    this.search = make("input", { type: "search", value: query.get("search") ?? "", oninput: () => this.list() });
+    this.rows = make("ul", { className: "claims", ariaLabel: "Claims" });
     this.count = make("p", { className: "note", role: "status" });
+    const search = make("label", { className: "choice" }, "search", this.search);
     this.root.replaceChildren(heading, make("section", {},
-      make("div", { className: "filters" }, ...this.selects.map((one) => one.label)), this.count,
-      make("div", { className: "scroll", tabIndex: 0, role: "region", ariaLabel: "Claims" },
-        make("table", { className: "claims" }, make("thead", {}, make("tr", {}, ...head)), this.rows))));
+      make("div", { className: "filters" }, search, ...this.selects.map((one) => one.label)), this.count, this.rows));
     this.list();
   }
 
   filter(key, given) {
-    const words = ["", ...new Set(this.claims.flatMap((claim) => values(claim, key)))];
+    const words = ["", ...new Set(this.claims.map((claim) => claim[key]))];
     const select = make("select", {}, ...words.map((value) => make("option", { value, textContent: value || "all" })));
     select.value = words.includes(given) ? given : "";
     select.addEventListener("change", () => this.list());
@@ -44,21 +56,17 @@ export class Ledger {
   }
 
   list() {
-    const chosen = this.selects.filter((one) => one.select.value);
-    const query = new URLSearchParams(chosen.map((one) => [one.key, one.select.value])).toString();
+    const chosen = this.selects.filter((one) => one.select.value).map((one) => [one.key, one.select.value]);
+    const words = this.search.value.toLowerCase().split(/\s+/).filter(Boolean);
+    const query = new URLSearchParams([...chosen, ...(words.length ? [["search", this.search.value]] : [])]).toString();
     Ledger.filters = query ? `?${query}` : "";
     history.replaceState(null, "", `${ROOT}ledger${Ledger.filters}`);
-    const shown = this.claims.filter((claim) => chosen.every((one) => values(claim, one.key).includes(one.select.value)));
+    const shown = this.claims.filter((claim) => chosen.every(([key, value]) => claim[key] === value)
+      && words.every((word) => SEARCHED.some((key) => claim[key].toLowerCase().includes(word))));
     const shipped = shown.filter((claim) => claim.shipped).length;
     const origin = shipped ? `. ${shipped === shown.length ? "All" : `${shipped} of them`} with the results that come with the package.` : "";
     this.count.textContent = `${shown.length} of ${this.claims.length} claims${origin}`;
-    this.rows.replaceChildren(...shown.map((claim) => make("tr", {},
-      make("td", {}, make("a", { href: `${ROOT}ledger/${claim.id}`, textContent: claim.id })),
-      make("td", { textContent: claim.title }),
-      make("td", {}, ...claim.verdicts.map((one) => make("div", {},
-        make("span", { className: `badge ${one.tone}`, textContent: one.verdict }), ` ${one.where}`))),
-      make("td", { textContent: `${claim.verdicts[0].where}: ${claim.why}` }),
-      make("td", { className: "number", textContent: claim.seeds }))));
+    this.rows.replaceChildren(...shown.map(item));
   }
 
   async one(name) {
@@ -71,5 +79,9 @@ export class Ledger {
     this.root.replaceChildren(back, body, make("pre", { tabIndex: 0, textContent: claim.command }), buttons);
     await plotly;
     await fill(body, claim.html);
+    // a plot that was drawn while folded away has no width
+    body.addEventListener("toggle", ({ target }) => target.querySelectorAll(".js-plotly-plot").forEach((plot) => {
+      if (target.open) Plotly.Plots.resize(plot);
+    }), true);
   }
 }

@@ -69,7 +69,7 @@ class Result:
 Function = Callable[..., Result]
 """A function that computes the numbers of a claim. Its arguments are JSON values."""
 
-HOMES = ("stopgrad.lab.papers", "stopgrad.lab.ledger")
+HOMES = ("stopgrad.lab.papers", "stopgrad.lab.ledger", "benchmarks")
 """Packages with functions of trials. The store names a function without them: "halvagal2023.fig4.figure4"."""
 
 REVISIONS = {
@@ -283,7 +283,7 @@ class Experiment:
         timed_as: for a function that trains, the settings of its own on which its time depends. None if it
             is not one training.
         added_seeds: seeds that were added later, at one scale.
-        paper_data: name of the data set of ``paper_numbers``; empty if it is not recorded.
+        paper_data: name of the data set of ``paper_numbers``.
         paper_at: name of a scale -> the name of its data set and the ``paper_numbers`` there, if the paper
             has these too.
 

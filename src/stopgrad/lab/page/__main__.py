@@ -1,4 +1,4 @@
-"""Writes the ledger's pages from the store of finished trials, or says where they differ from it.
+"""Writes the ledger as a page of HTML, and its copy in the package, from the store of finished trials.
 
     python -m stopgrad.lab.page [--store results/ledger] [--write | --check | --photographs STORE]
 
@@ -9,11 +9,8 @@ import argparse
 import sys
 from collections.abc import Sequence
 from dataclasses import replace
-from difflib import unified_diff
-from itertools import islice
 from pathlib import Path
 
-from stopgrad._utils.files import write_text
 from stopgrad._utils.shell import escape_unprintable, quote
 from stopgrad.errors import UsageError
 from stopgrad.lab.ledger.rows import Row, read_row
@@ -21,13 +18,11 @@ from stopgrad.lab.ledger.scale import SCALES
 from stopgrad.lab.ledger.schema import Experiment
 from stopgrad.lab.ledger.store import DEFAULT, TrialStore
 from stopgrad.lab.page import html, markdown, shipped
-from stopgrad.lab.page.theory_vs_runs import record
 from stopgrad.lab.papers import EXPERIMENTS
 from stopgrad.migrations.scales import former
 from stopgrad.report.page import write_page
 
-PAGE = Path("docs/results") / markdown.OVERVIEW
-HTML = PAGE.with_suffix(".html")
+HTML = Path("docs/results/ledger.html")
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -35,9 +30,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="stopgrad.lab.page", description=(__doc__ or "").split("\n")[0])
     parser.add_argument("--store", type=Path, default=DEFAULT, help="folder of finished trials")
     what = parser.add_mutually_exclusive_group()
-    what.add_argument("--write", action="store_true", help=f"write the ledger in {PAGE.parent}")
+    what.add_argument("--write", action="store_true", help=f"write {HTML} and the package's copy")
     what.add_argument(
-        "--check", action="store_true", help="exit with 1 if a page is not what the store gives"
+        "--check",
+        action="store_true",
+        help="exit with 1 if the package's verdicts are not what the store gives",
     )
     what.add_argument(
         "--photographs",
@@ -52,8 +49,6 @@ def main(arguments: Sequence[str] | None = None) -> int:
             return _check(rows, chosen.store)
         if chosen.write:
             write_page(HTML, html.render(rows))
-            for path, page in pages(rows).items():
-                write_text(path, page)
             shipped.write(rows)
         elif chosen.photographs:
             write_page(chosen.photographs / HTML.name, html.render(rows))
@@ -95,11 +90,6 @@ def read(folder: Path, photographs: Path | None = None) -> list[Row]:
     return [replace(row, photographs=_at(row, store, "photographs", images)) for row in rows]
 
 
-def pages(rows: Sequence[Row]) -> dict[Path, str]:
-    """Return path -> text of the ledger's pages, and of the theory's record."""
-    return {PAGE.parent / name: text for name, text in markdown.pages(rows).items()} | record.files(rows)
-
-
 def _row(experiment: Experiment, store: TrialStore) -> Row:
     try:
         row = read_row(experiment, store)
@@ -137,15 +127,12 @@ def _on_cifar10(row: Row, store: TrialStore, images: str | None) -> Row | None:
 
 
 def _check(rows: Sequence[Row], store: Path) -> int:
-    """Compare the pages with the store, and check that the HTML can be built. Return the exit status."""
-    for path, given in pages(rows).items():
-        found = path.read_text(encoding="utf-8") if path.is_file() else ""
-        if found != given:
-            both = found.splitlines(), given.splitlines()
-            first = islice(unified_diff(*both, str(path), str(store), n=0, lineterm=""), 8)
-            what = f"{path}: {'is not what the store gives' if path.is_file() else 'is missing'}"
+    """Compare the package's verdicts with the store, and build the HTML. Return the exit status."""
+    for row in rows:
+        if shipped.read().get(row.experiment.id, {}).get("summary") != shipped.summary(row):
+            what = f"{shipped.IN_CLONE}: {row.experiment.id} is not what the store gives"
             mend = f"mend: python -m stopgrad.lab.page --store {quote(str(store))} --write"
-            print(what, *first, mend, sep="\n", file=sys.stderr)
+            print(what, mend, sep="\n", file=sys.stderr)
             return 1
     try:
         html.render(rows)

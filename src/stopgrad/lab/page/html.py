@@ -7,8 +7,7 @@ from html import escape
 
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.rules import CONDITIONAL, FAILS, HOLDS, UNDECIDED, UNREACHABLE
-from stopgrad.lab.page import arms, measures, tables
-from stopgrad.lab.page.theory_vs_runs import section as theory_vs_runs
+from stopgrad.lab.page import arms, measures, tables, verdict
 from stopgrad.report import sections
 from stopgrad.report.page import frame, panel, section
 from stopgrad.theory.figures.sketch import Figure, Sketch
@@ -44,14 +43,8 @@ def render(rows: Sequence[Row]) -> str:
     for paper, own in papers.items():
         parts.append(_of(section(paper, tables.NAMES[paper], _claims(own)), f"paper of-{paper}"))
         parts += [experiment(row) for row in own]
-    body = sections.note(escape(theory_vs_runs.ABOUT))
-    for heading, text, numbers, pictures in theory_vs_runs.content(rows):
-        body += f"<h3>{escape(heading)}</h3><p>{escape(text)}</p>"
-        body += "".join([*map(table, numbers), *map(picture, pictures)])
     made = f"<p>Made by <code>{escape(tables.COMMAND)}</code> from the store of finished trials.</p>"
-    return frame(
-        "The ledger of claims", header, [*parts, section("beside", theory_vs_runs.HEADING, body)], made
-    )
+    return frame("The ledger of claims", header, parts, made)
 
 
 def draw(row: Row) -> Sketch | None:
@@ -97,29 +90,39 @@ def _on_page(sketch: Sketch) -> Figure:
 
 
 def experiment(row: Row, dated: bool = True) -> str:
-    """Return the section of one experiment: claim, verdict, picture, numbers and rule.
+    """Return the section of one experiment: claim, verdict and picture, and folded below them all the rest.
 
     With ``dated``, it says how many trials older source code has made. That changes with the code.
     """
-    own = row.experiment
-    numbers = tables.arms(row)
+    own, summary, decided = row.experiment, verdict.summarise(row), verdict.deciding(row)
+    numbers, scales = tables.arms(row), verdict.by_size(row)
+    notes = "".join(f"<p><b>{name}.</b> {escape(text)}</p>" for name, text in tables.notes(row).items())
+    others = "".join(
+        f"<h3>{one.where.capitalize()}</h3>{_drawing(one)}" for one in scales if one is not decided
+    )
+    rules = "".join(_judged(one, dated) for one in scales)
     body = (
         f'<p><b>Claim.</b> {escape(own.claim)} <span class="note">{escape(own.section)}</span></p>'
-        + _verdict(row, f"{row.where.capitalize()}: ")
-        + "".join(_verdict(there, f"On {scale}: ") for scale, there in row.elsewhere.items())
-        + "".join(f"<p><b>{name}.</b> {escape(text)}</p>" for name, text in tables.notes(row).items())
-        + _drawing(row)
-        + "".join(f"<h3>On {scale}</h3>{_drawing(there)}" for scale, there in row.elsewhere.items())
-        + (table(numbers) + _legend(row) if len(numbers.head) > 1 else "")
-        + _judged(row, escape(tables.origin(row)), dated)
-        + "".join(_judged(there, f"The rule on {scale}", dated) for scale, there in row.elsewhere.items())
+        + f"<p>{_badge(summary.outcome)} <b>{summary.where.capitalize()}.</b> "
+        + f"{escape(summary.why)} {escape(summary.others)}</p>"
+        + _figures(summary)
+        + _drawing(decided)
+        + _folded("All numbers", table(numbers) + _legend(row) if len(numbers.head) > 1 else "")
+        + _folded("Other scales and notes" if others else "Notes", notes + others)
+        + _folded(tables.origin(row), rules)
     )
     name = f"{own.id}: {own.title}"
     return _of(section(own.id, name, body), f"is-{_class(row)} of-{own.paper}")
 
 
-def _verdict(row: Row, name: str) -> str:
-    return f"<p>{name}{_badge(tables.outcome(row))} {escape(tables.why(row))}</p>"
+def _folded(heading: str, body: str) -> str:
+    return body and f"<details><summary>{escape(heading)}</summary>{body}</details>"
+
+
+def _figures(summary: verdict.Summary) -> str:
+    given = (("compared", summary.compared), ("the paper", summary.paper), ("ours", summary.ours))
+    facts = [(name, escape(text)) for name, text in given if text]
+    return sections.fact_list(facts) if facts else ""
 
 
 def _drawing(row: Row) -> str:
@@ -133,29 +136,21 @@ def _legend(row: Row) -> str:
     return "".join(sections.note(re.sub("`+([^`]+)`+", r"<b>\1</b>", escape(text))) for text in paragraphs)
 
 
-def _judged(row: Row, name: str, dated: bool) -> str:
-    """Return the parts of the rule, and the cost of the trials."""
+def _judged(row: Row, dated: bool) -> str:
+    """Return the rule's output at one scale, its parts, and the cost of the trials."""
+    said = f"<p>{row.where.capitalize()}: <b>{tables.outcome(row)}</b>. {escape(tables.why(row))}</p>"
     rule = _parts(tables.parts(row.experiment.rule, row.verdict))
-    cost = sections.note(escape(f"{tables.cost(row)}. {tables.older(row) if dated else ''}"))
-    return f"<details><summary>{name}</summary>{rule}</details>{cost}"
+    return said + rule + sections.note(escape(f"{tables.cost(row)}. {tables.older(row) if dated else ''}"))
 
 
 def _claims(rows: Sequence[Row]) -> str:
     claims = tables.claims(rows)
-    needs = claims.head.index("needs")  # the verdicts stand before it, and the times after it
     lines = [
-        (
-            f'<a href="#{escape(row[0])}">{escape(row[0])}</a>',
-            escape(row[1]),
-            *(cell if cell == tables.NONE else _badge(cell) for cell in row[2:needs]),
-            *map(escape, row[needs:]),
-        )
-        for row in claims.rows
+        (f'<a href="#{escape(name)}">{escape(name)}</a>', escape(title), _badge(outcome), *map(escape, rest))
+        for name, title, outcome, *rest in claims.rows
     ]
     classes = [f"is-{_class(row)}" for row in rows]  # a filter hides the line together with its section
-    return sections.table(
-        list(map(escape, claims.head)), lines, numbers=range(needs + 1, len(claims.head)), classes=classes
-    )
+    return sections.table(list(map(escape, claims.head)), lines, classes=classes)
 
 
 def _parts(parts: Sequence[tables.Part]) -> str:
@@ -173,7 +168,7 @@ def _badge(outcome: str) -> str:
 
 
 def _class(row: Row) -> str:
-    return SHORT.get(tables.outcome(row), "open")
+    return SHORT.get(tables.outcome(verdict.deciding(row)), "open")
 
 
 def _of(html: str, classes: str) -> str:
@@ -187,7 +182,7 @@ def _choices(papers: Iterable[str]) -> str:
     return "".join(
         f"<fieldset><legend>{escape(legend)}</legend>{_radios(group, {'': 'all'} | options)}</fieldset>"
         for group, legend, options in (
-            ("verdict", f"Verdict, {tables.FIRST}", verdicts),
+            ("verdict", "Verdict", verdicts),
             ("paper", "Paper", names),
         )
     )
@@ -214,6 +209,7 @@ def _style(papers: Iterable[str]) -> str:
         ".badge, td > a { white-space: nowrap; } .scroll { margin-bottom: 0; } "
         "figure + .note { margin-top: 0; } "
         ".facts + .scroll { margin-top: .8rem; } .paper td:nth-child(2) { min-width: 9rem; } "
-        ".paper th { white-space: normal; } .scroll table { margin-bottom: 1rem; } "
+        ".paper th { white-space: normal; } section .facts, summary { margin: .6rem 0; } "
+        ".scroll table { margin-bottom: 1rem; } "
         f"{', '.join(hidden)} {{ display: none; }}</style>"
     )

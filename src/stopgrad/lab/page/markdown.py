@@ -1,21 +1,20 @@
-"""The ledger as Markdown: an overview, `docs/results/ledger.md`, and a page for each paper."""
+"""The ledger as Markdown, for the site: an overview, and a page for each paper. See `docs/hooks.py`."""
 
 import re
 from collections.abc import Iterator, Sequence
 
 from stopgrad.lab.ledger.rows import Row
-from stopgrad.lab.page import tables
-from stopgrad.lab.page.theory_vs_runs import section as theory_vs_runs
+from stopgrad.lab.page import tables, verdict
 
 HEAD = f"""# The ledger of claims
 
-Written by `{tables.COMMAND}` from the finished trials in `results/ledger`, which
-`stopgrad reproduce all` makes. Only the notes "What was tried on digits" and "Digits and photographs" are
-not computed: a language model wrote them after the runs.
+These pages are computed from the finished trials in `results/ledger`, which `stopgrad reproduce all` makes.
+Only the notes "What was tried on digits" and "Digits and photographs" are not: a language model wrote them
+after the runs.
 
 {tables.ABOUT}
 
-The pictures are on the HTML page that the same command writes. [On photographs](photographs.md) shows how to
+`stopgrad explore` shows each claim with its picture. [On photographs](photographs.md) shows how to
 test a claim on your own images, and how we estimate
 [what would decide one](photographs.md#what-would-decide-a-claim)."""
 
@@ -40,17 +39,13 @@ def _path(paper: str) -> str:
 def _overview(rows: Sequence[Row]) -> str:
     links = "\n".join(f"- [{plain(tables.NAMES[name])}]({_path(name)})" for name in tables.by_paper(rows))
     facts = "\n".join(f"- {plain(name)}: {plain(value)}" for name, value in tables.facts(rows))
-    blocks = [HEAD, links, table(tables.counts(rows)), facts]
-    blocks += [f"## {theory_vs_runs.HEADING}", plain(theory_vs_runs.ABOUT)]
-    for heading, text, numbers, _ in theory_vs_runs.content(rows):
-        blocks += [f"### {heading}", plain(text), *map(table, numbers)]
-    return "\n\n".join(blocks) + "\n"
+    return "\n\n".join([HEAD, links, table(tables.counts(rows)), facts]) + "\n"
 
 
 def _numbers(paper: str, rows: Sequence[Row]) -> str:
     blocks = [
         f"# {plain(tables.NAMES[paper])}",
-        f"Written by `{tables.COMMAND}`. [The overview](../{OVERVIEW}) says how to read this page.",
+        f"[The overview](../{OVERVIEW}) says how to read this page.",
         table(tables.claims(rows), link=""),
         "## Claims",
         *(block for row in rows for block in _experiment(row)),
@@ -81,26 +76,26 @@ def _experiment(row: Row) -> Iterator[str]:
     yield f"### {plain(row.experiment.id)}"
     yield f"**{plain(row.experiment.title)}** ({plain(row.experiment.section)})"
     yield f"Claim: {plain(row.experiment.claim)}"
-    yield _verdict(f"Verdict, {row.where}", row)
-    for scale, there in row.elsewhere.items():
-        yield _verdict(f"On {scale}", there)
+    summary = verdict.summarise(row)
+    yield f"Verdict: **{summary.outcome}** ({summary.where}). {plain(f'{summary.why} {summary.others}')}"
+    if summary.ours:
+        figures = (summary.compared, summary.paper or tables.NONE, summary.ours)
+        yield table(tables.Table(("compared", "the paper", "ours"), (figures,)))
+    yield '<details markdown="1"><summary>All numbers, all scales and the rule</summary>'
     for heading, text in tables.notes(row).items():
         yield f"{heading}: {plain(text)}"
     if len((arms := tables.arms(row)).head) > 1 and arms.rows:
         yield table(arms)
-    yield _judged(tables.origin(row), row)
-    for scale, there in row.elsewhere.items():
-        yield _judged(f"Rule on {scale}", there)
+    yield f"{plain(tables.origin(row))}:"
+    yield from map(_judged, verdict.by_size(row))
+    yield "</details>"
 
 
-def _verdict(name: str, row: Row) -> str:
-    return f"{name}: **{plain(tables.outcome(row))}**: {plain(tables.why(row))}"
-
-
-def _judged(name: str, row: Row) -> str:
-    """Return the parts of the rule, and the cost of the trials."""
+def _judged(row: Row) -> str:
+    """Return the rule's output at one scale, its parts, and the cost of the trials."""
+    said = f"{row.where.capitalize()}: **{plain(tables.outcome(row))}**: {plain(tables.why(row))}"
     rule = "\n".join(map(_part, tables.parts(row.experiment.rule, row.verdict)))
-    return f"{plain(name)}:\n\n{rule}\n\n{plain(tables.cost(row))}."
+    return f"{said}\n\n{rule}\n\n{plain(tables.cost(row))}."
 
 
 def _part(part: tables.Part) -> str:

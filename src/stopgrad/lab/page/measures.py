@@ -22,6 +22,19 @@ OF_NODE = {
     "healthy": "{} healthy",
 }
 NODES = {"h": "h", "z": "z", "p": "p", "z_train": "z (train BN)", "p_train": "p (train BN)"}
+IN_WORDS = {
+    "knn": "kNN accuracy",
+    "asymmetry_left": "remaining share of the predictor's asymmetry",
+    "cosine": "cosine of bias and centre",
+    "deterioration": "largest loss of uniformity",
+    "entropy_origin": "entropy of the directions",
+    "eta_p": "share eta_p",
+    "fall": "relative fall of the covariance",
+    "m_o_change": "growth of the centre",
+    "peak": "temperature with the highest cosine",
+    "right": "share of right predictions",
+}
+"""Names of the claims' own measures that can decide a verdict."""
 ALWAYS_SHOWN = ("linear_probe", "z.std", "z.effective_rank")
 """Measures shown for every trained experiment, whatever its rule reads."""
 
@@ -32,6 +45,11 @@ def label(measure: str) -> str:
     if node in NODES and name in OF_NODE:
         return OF_NODE[name].format(NODES[node])
     return ACCURACIES.get(measure, measure)
+
+
+def words(measure: str) -> str:
+    """Return a measure's name for a sentence."""
+    return f"seeds with {label(measure)}" if is_event(measure) else IN_WORDS.get(measure, label(measure))
 
 
 def legend(experiment: Experiment, shown: Sequence[str]) -> list[str]:
@@ -61,6 +79,13 @@ def number(measure: str, value: float) -> str:
     if measure in ACCURACIES:
         return f"{100 * value:.1f} %"
     return f"{value:.3g}"
+
+
+def given(measure: str, value: float) -> str:
+    """Format a number of the paper; for an event, "yes" or "no"."""
+    if is_event(measure) and value in (0, 1):
+        return "yes" if value else "no"
+    return number(measure, value)
 
 
 def spread(measure: str, found: MeanAndStd) -> str:

@@ -23,26 +23,28 @@ WITH_PICTURE = "tian2021-phase-"
 
 def summary(row: "Row") -> dict[str, Any]:
     """Return a claim's line in the list of claims."""
-    from stopgrad.lab.page import html, tables
+    from stopgrad.lab.page import html, tables, verdict
 
-    verdicts = [
-        {
-            "where": one.where,
-            "verdict": tables.outcome(one),
-            "tone": html.TONES.get(tables.outcome(one), "none"),
-        }
-        for one in (row, *(there for there in row.elsewhere.values() if there.verdict))
-    ]
+    own, said = row.experiment, verdict.summarise(row)
+    scale = verdict.deciding(row).experiment.scale
+    if said.where == verdict.NOWHERE:  # only the paper's own data can decide it
+        scale = own.paper_data.lower()
+    data = "" if scale == "digits" else f" --scale {scale} --data-dir FOLDER"
     return {
-        "id": row.experiment.id,
-        "paper": tables.NAMES[row.experiment.paper],
-        "title": row.experiment.title,
-        "section": row.experiment.section,
-        "verdict": verdicts[0]["verdict"],
-        "tone": verdicts[0]["tone"],
-        "why": tables.why(row),
-        "seeds": tables.seeds(row),
-        "verdicts": verdicts,
+        "id": own.id,
+        "paper": tables.NAMES[own.paper],
+        "title": own.title,
+        "section": own.section,
+        "claim": own.claim,
+        "verdict": said.outcome,
+        "tone": html.TONES.get(said.outcome, "none"),
+        "where": said.where,
+        "why": said.why,
+        "others": said.others,
+        "compared": said.compared,
+        "theirs": said.paper,
+        "ours": said.ours,
+        "command": f"stopgrad reproduce {own.id}{data}",
     }
 
 

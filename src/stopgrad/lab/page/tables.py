@@ -1,7 +1,7 @@
 """The content of the ledger's pages, as plain text and tables. `markdown` and `html` only format it."""
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from typing import Any, get_args
 
@@ -18,26 +18,26 @@ from stopgrad.lab.ledger.rules import (
     Tuned,
     Verdict,
 )
-from stopgrad.lab.ledger.scale import SCALES
 from stopgrad.lab.ledger.schema import canonical
 from stopgrad.lab.ledger.source import source_of
-from stopgrad.lab.ledger.statistics import MeanAndStd, summarise
+from stopgrad.lab.ledger.statistics import summarise
 from stopgrad.lab.ledger.store import Record
-from stopgrad.lab.page import measures
+from stopgrad.lab.page import measures, verdict
+from stopgrad.lab.page.verdict import NOT_RUN, deciding
 
 COMMAND = "python -m stopgrad.lab.page --write"
 ABOUT = """\
 Every theorem, table and figure of the papers is an experiment. Its rule was fixed before the run, and only
 the rule gives the verdict. If a rule had to be corrected later, the experiment says what was wrong.
-Networks are trained on digits; other scales have a column of their own. Only the scale cifar10 has the
-papers' networks and lengths. A claim
+A claim's verdict is that of the largest scale that has decided it. From the largest down, the scales are
+cifar10, photographs, digits and features. Only cifar10 has the papers' networks and lengths. A claim
 is undecided if an interval lies on both sides of its limit, or if the runs are too short for the
 effect. It is not reachable if the set-up cannot show the effect. Both distinctions were made after the
-results on digits and photographs were known. The papers' numbers stand beside ours. Accuracies are from
+results on digits and photographs were known. Accuracies are from
 linear probes on test images. ± is the standard deviation over seeds. Intervals are 95 % confidence
 intervals, of paired differences where two arms are compared. They come from the bootstrap, or from
 Student's t for fewer than 5 seeds. A low accuracy never counts as collapse. Times are for one core, unless
-a GPU is named. Click on a claim to see the numbers that decided."""
+a GPU is named."""
 NAMES = {
     "tian2021": "Tian et al. 2021 (DirectPred)",
     "halvagal2023": "Halvagal et al. 2023 (IsoLoss)",
@@ -47,10 +47,6 @@ NAMES = {
 }
 """Names of the papers, in the order of the pages."""
 OUTCOMES: tuple[str, ...] = get_args(Outcome)
-NOT_RUN = "not finished"
-NOT_BEGUN = "not run yet"
-FIRST = "computed or on digits"
-"""Heading of the verdicts that every claim has, see `Row.where`."""
 NONE = "–"
 CONTROL = "untrained encoder (control)"
 PREDICTED = {"collapsed": "z.collapsed", "rank": "z.effective_rank", "epochs": "epoch of arrival"}
@@ -197,73 +193,28 @@ def notes(row: Row) -> dict[str, str]:
 
 
 def scales(rows: Sequence[Row]) -> list[str]:
-    """Return the scales that get a column beside digits: photographs, and any other that has trials."""
-    return list(dict.fromkeys(["photographs", *(scale for row in rows for scale in row.elsewhere)]))
-
-
-def outcome_at(row: Row, scale: str) -> str:
-    """Return the outcome at another scale; `NONE` for an experiment that trains nothing."""
-    if scale in row.elsewhere:
-        return outcome(row.elsewhere[scale])
-    if row.experiment.id in SCALES[scale].without:
-        return UNREACHABLE
-    return NOT_BEGUN if row.experiment.trains else NONE
-
-
-def seeds(row: Row) -> str:
-    """Return the number of seeds with which the arms were run."""
-    found = {seed for arm in row.records.values() for seed in arm if seed is not None}
-    return str(len(found)) if found or row.experiment.seeds else NONE
+    """Return the scales beside digits that have trials."""
+    return list(dict.fromkeys(scale for row in rows for scale in row.elsewhere))
 
 
 def counts(rows: Sequence[Row]) -> Table:
-    """Count the claims of each paper by outcome, and all finished ones at each other scale."""
-    shown = [o for o in (*OUTCOMES, NOT_RUN) if o != NOT_RUN or any(outcome(row) == o for row in rows)]
+    """Count the claims of each paper by their verdict."""
+    found = [(row.experiment.paper, outcome(deciding(row))) for row in rows]
+    shown = [*OUTCOMES, *{NOT_RUN} & {one for _, one in found}]
 
-    def line(name: str, own: Sequence[Row]) -> tuple[str, ...]:
-        found = Counter(map(outcome, own))
-        return (name, *(str(found[o]) for o in shown), str(len(own)))
+    def line(name: str, papers: Collection[str]) -> tuple[str, ...]:
+        own = Counter(one for paper, one in found if paper in papers)
+        return (name, *(str(own[one]) for one in shown), str(own.total()))
 
-    lines = [line(NAMES[paper], own) for paper, own in by_paper(rows).items()]
-    lines.append(line("all", rows))
-    for scale in scales(rows):
-        there = [one for row in rows if (one := row.elsewhere.get(scale)) and one.verdict]
-        if there:
-            lines.append(line(f"all, on {scale}", there))
-    return Table((f"paper, {FIRST}", *shown, "all"), tuple(lines))
+    lines = [line(NAMES[paper], [paper]) for paper in by_paper(rows)]
+    return Table(("paper", *shown, "all"), (*lines, line("all", NAMES)))
 
 
 def claims(rows: Sequence[Row]) -> Table:
     """Return a table with one row per claim. Its first cell is the id, which the pages turn into a link."""
-    others = scales(rows)
-    head = (
-        "id",
-        "claim",
-        FIRST,
-        *(f"on {s}" for s in others),
-        "needs",
-        "time",
-        *(f"time on {s}" for s in others),
-    )
-
-    def line(row: Row) -> tuple[str, ...]:
-        every = {"digits": row} | {scale: row.elsewhere.get(scale) for scale in others}
-        needs = {name: one.verdict.needs for name, one in every.items() if one and one.verdict}
-        return (
-            row.experiment.id,
-            row.experiment.title,
-            outcome(row),
-            *(outcome_at(row, scale) for scale in others),
-            "; ".join(f"{what} on {name}" for name, what in needs.items() if what) or NONE,
-            *(_minutes(one.seconds) + _gpu(one) if one else NONE for one in every.values()),
-        )
-
-    return Table(head, tuple(map(line, rows)))
-
-
-def _gpu(row: Row) -> str:
-    on_gpu = {record.on_gpu for record in row.finished}
-    return "" if True not in on_gpu else ", partly on a GPU" if False in on_gpu else " on a GPU"
+    said = [(row.experiment, verdict.summarise(row)) for row in rows]
+    lines = tuple((claim.id, claim.title, one.outcome, one.where, one.why) for claim, one in said)
+    return Table(("id", "claim", "verdict", "scale", "why"), lines, numbers=False)
 
 
 def arms(row: Row) -> Table:
@@ -287,7 +238,8 @@ def arms(row: Row) -> Table:
             columns.append((f"{scale}: {measures.label(name)}", *_cells(there, name, names)))
         for data, given in ((row.experiment.paper_data, theirs), *row.experiment.paper_at.values()):
             if any(name in numbers for numbers in given.values()):
-                said = [_given(name, given[a][name]) if name in given.get(a, {}) else NONE for a in names]
+                own = [given.get(arm, {}).get(name) for arm in names]
+                said = [NONE if value is None else measures.given(name, value) for value in own]
                 columns.append((f"paper{data and ', '}{data}: {measures.label(name)}", *said))
     columns += _predicted(row, names, "theory")
     for scale, there in row.elsewhere.items():
@@ -340,7 +292,7 @@ def origin(row: Row) -> str:
 def older(row: Row) -> str:
     """Say how many of a row's trials older source code has made than today's; empty if none.
 
-    Only the HTML page and the explorer say this: it changes with the code, and Markdown is committed.
+    Only the HTML page and the explorer say this: it changes with the code.
     """
     trials = row.experiment.trials()
     made = [(r, trials[arm][seed]) for arm, of_seed in row.records.items() for seed, r in of_seed.items()]
@@ -398,13 +350,6 @@ def _cell(name: str, found: Sequence[Mapping[str, float]], counted: bool = False
         return NONE
     said = measures.spread(name, summarise(values))
     return f"{said} (n = {len(values)})" if counted or len(values) < len(found) else said
-
-
-def _given(name: str, value: float) -> str:
-    """Format a number of the paper; for an event, "yes" or "no"."""
-    if measures.is_event(name) and value in (0, 1):
-        return "yes" if value else "no"
-    return measures.spread(name, MeanAndStd(1, value, 0.0)) if not measures.is_event(name) else f"{value:.3g}"
 
 
 def _environment(record: Record) -> str:

@@ -50,7 +50,7 @@ COLLAPSE = Trained(
     arms_at={"photographs": (*LONG_ARMS, WITH_PREDICTOR)},
     seeds_at={"photographs": 8},
     paper_data="CIFAR-10",
-    paper_numbers={arm.name: TABLE1[arm.name] for arm in ARMS},
+    paper_numbers={name: TABLE1[arm.name] for arm in ARMS for name in (arm.name, f"{arm.name}, convnet-s")},
     picture=TABLE,
     rule=_claim(ARMS),
     rule_at={"photographs": _claim_on_photographs(), "features": _claim(ARMS, features=True)},

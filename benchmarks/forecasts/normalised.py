@@ -1,7 +1,7 @@
 """Tests the equations of a normalised loss beside the Euclidean ones, on settings that were drawn for this.
 
 The equations (:mod:`stopgrad.theory.predict.normalised`) were chosen among 16 variants, on the model
-"normalised" with the settings of :mod:`stopgrad.lab.ledger.forecasts.design`. The settings here have the same
+"normalised" with the settings of :mod:`benchmarks.forecasts.design`. The settings here have the same
 ranges and other seeds. With batches of 32 hardly any run collapses. The equations expect more collapses with
 smaller batches, so a second set has batches of 4, and as many steps.
 
@@ -13,10 +13,10 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from benchmarks.forecasts import design
 from stopgrad.config.parse import merge
 from stopgrad.diagnostics.verdict import RANK_COLLAPSED
 from stopgrad.lab.ledger.features.training import FeatureTraining
-from stopgrad.lab.ledger.forecasts import design
 from stopgrad.lab.ledger.prediction import IMAGES, TOLERANCE
 from stopgrad.lab.ledger.schema import Result, Trial
 from stopgrad.lab.ledger.trials import rounded

@@ -29,13 +29,13 @@ from typing import Any
 
 from torch import Tensor, nn
 
+from benchmarks.forecasts.stacked import train_together
 from stopgrad.config.parse import merge
 from stopgrad.config.resolve import resolve
 from stopgrad.diagnostics import effective_rank, embedding_std, judge
 from stopgrad.diagnostics.theory_record import Tally
 from stopgrad.diagnostics.verdict import RANK_COLLAPSED
 from stopgrad.lab.ledger.features.training import FeatureTraining
-from stopgrad.lab.ledger.forecasts.stacked import train_together
 from stopgrad.lab.ledger.prediction import IMAGES, forecast
 from stopgrad.lab.ledger.scale import FOLDER, SPLIT_RULES
 from stopgrad.lab.ledger.schema import Result, Trial

@@ -1,7 +1,7 @@
 """Trains many small networks at once, each as `FeatureTraining.finish` would.
 
 For networks this small, calling PyTorch's operations takes much longer than computing them. This loop covers
-only the settings of :mod:`stopgrad.lab.ledger.forecasts.design`, and a test compares it with the other one.
+only the settings of :mod:`benchmarks.forecasts.design`, and a test compares it with the other one.
 
 Legend: G networks, B batch, D width. Vectors are columns, and both views stand side by side: (G, D, 2 B).
 """

@@ -1,12 +1,11 @@
-"""The section "Theory beside practice" of both pages, with text, tables and pictures."""
+"""The forecasts for the ledger's trials in detail, as a page with text, tables and pictures."""
 
 from collections.abc import Iterator, Sequence
+from html import escape
 
 import numpy as np
 
-from stopgrad.lab.ledger.rows import Row
-from stopgrad.lab.page import tables
-from stopgrad.lab.page.theory_vs_runs.pairs import (
+from benchmarks.forecasts.pairs import (
     FATES,
     SETTLED,
     Collected,
@@ -19,7 +18,10 @@ from stopgrad.lab.page.theory_vs_runs.pairs import (
     spectra,
     suspects,
 )
+from stopgrad.lab.ledger.rows import Row
+from stopgrad.lab.page import html, tables
 from stopgrad.postmortem.counterpart import Grade
+from stopgrad.report.page import frame
 from stopgrad.theory.figures import style
 
 GRADES: dict[Grade, str] = {
@@ -41,6 +43,16 @@ ABOUT = (
     "stopgrad.lab.ledger.prediction names. The trials of one arm differ only in the seed, so they are not "
     "independent."
 )
+
+
+def page(rows: Sequence[Row]) -> str:
+    """Return the `content` as a page of HTML."""
+    parts = [
+        f"<section><h2>{escape(heading)}</h2><p>{escape(text)}</p>"
+        + "".join([*map(html.table, numbers), *map(html.picture, pictures), "</section>"])
+        for heading, text, numbers, pictures in content(rows)
+    ]
+    return frame(HEADING, f"<h1>{HEADING}</h1><p>{escape(ABOUT)}</p>", parts)
 
 
 def content(rows: Sequence[Row]) -> Iterator[tuple[str, str, list[tables.Table], list[style.Sketch]]]:

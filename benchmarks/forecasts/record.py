@@ -8,15 +8,15 @@ from pathlib import Path
 import numpy as np
 from scipy.stats import spearmanr
 
+from benchmarks.forecasts import normalised
+from benchmarks.forecasts.design import BASE, CHANGES, DRAWS, STORE, tally_of, trial_of
+from benchmarks.forecasts.pairs import PredictedRun, collect, grouped
 from stopgrad.diagnostics.theory_record import FAMILIES, FILE, HEAD, Outcome, Tally, TheoryRecord, family_of
 from stopgrad.errors import UsageError
-from stopgrad.lab.ledger.forecasts import normalised
-from stopgrad.lab.ledger.forecasts.design import BASE, CHANGES, DRAWS, STORE, tally_of, trial_of
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.schema import Result, Trial
 from stopgrad.lab.ledger.store import TrialStore
 from stopgrad.lab.page import markdown, tables
-from stopgrad.lab.page.theory_vs_runs.pairs import PredictedRun, collect, grouped
 
 SHIPPED = Path("src/stopgrad/diagnostics") / FILE.name
 PAGE = Path("docs/measurements/forecasts.md")
@@ -47,9 +47,7 @@ def counted(rows: Sequence[Row], store: TrialStore) -> list[TheoryRecord]:
 
 
 def files(rows: Sequence[Row]) -> dict[Path, str]:
-    """Return path -> text of the package's record and of its page; nothing outside of the repository."""
-    if not PAGE.is_file():
-        return {}
+    """Return path -> text of the package's record and of its page, from the root of the repository."""
     store = TrialStore(STORE)
     records = counted(rows, store)
     counts = {one.family: {model: vars(tally) for model, tally in one.tallies.items()} for one in records}
@@ -86,7 +84,7 @@ def _comparison(store: TrialStore) -> tables.Table:
 def _stored(trial: Trial, store: TrialStore) -> Result:
     stored = store.get(trial)
     if stored is None:
-        raise UsageError(f"{store.folder}: trials are missing; run `python -m stopgrad.lab.ledger.forecasts`")
+        raise UsageError(f"{store.folder}: trials are missing; run `python -m benchmarks.forecasts`")
     return stored.result
 
 
