@@ -2,6 +2,8 @@
 
 import json
 import re
+from functools import cache
+from importlib import resources
 from pathlib import Path
 from typing import Any
 
@@ -9,11 +11,18 @@ from mkdocs.config.defaults import MkDocsConfig
 from mkdocs.structure.files import File, Files
 
 from stopgrad.config import reference
+from stopgrad.explorer import guides
+from stopgrad.explorer.views import OFF, VIEWS
+from stopgrad.lab import figures
+from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.store import DEFAULT
-from stopgrad.lab.page import markdown
+from stopgrad.lab.page import html as page
+from stopgrad.lab.page import markdown, tables, verdict
 from stopgrad.lab.page.__main__ import read
 
 ROLE = re.compile(r":(?:func|mod|class|attr|meth|data):(?=<code)")
+GUIDE = re.compile(r"\A.*<!-- `make docs` replaces all above with the guided page of (\w+)\. -->", re.DOTALL)
+SCRIPTS = ("plotly-cartesian.min.js", "theme.js", "page.js")
 
 
 class Notebook(File):
@@ -26,9 +35,11 @@ class Notebook(File):
 
 def on_files(files: Files, config: MkDocsConfig) -> Files:
     """Add the ledger's pages, and replace the notebooks by pages."""
-    rows = read(Path(config.config_file_path).parent / DEFAULT)
-    for name, content in markdown.pages(rows).items():
+    for name, content in markdown.pages(_rows()).items():
         files.append(File.generated(config, f"results/{name}", content=content))
+    for name in SCRIPTS:
+        script = resources.files("stopgrad.report").joinpath(name).read_bytes()
+        files.append(File.generated(config, f"assets/{name}", content=script))
     for file in [file for file in files if file.src_uri.endswith(".ipynb")]:
         cells = json.loads(file.content_string)["cells"]
         source = f"*To run this notebook, open `docs/{file.src_uri}` of the repository.*"
@@ -54,8 +65,34 @@ def _output(output: dict[str, Any]) -> str:
 
 
 def on_page_markdown(text: str, **_: Any) -> str:
-    """Add the tables of the settings to their page."""
+    """Add the tables of the settings to their page, and the guided page of a paper to its own."""
+    if paper := GUIDE.match(text):
+        scripts = "".join(f'<script src="../assets/{name}" defer></script>' for name in SCRIPTS)
+        return f"{guides.markdown(paper[1], _part)}\n\n{scripts}\n{text[paper.end() :]}"
     return reference.page(text) if reference.MADE in text else text
+
+
+@cache
+def _rows() -> list[Row]:
+    return read(Path(__file__).parents[1] / DEFAULT)
+
+
+def _part(part: guides.Part) -> str:
+    """Return a part of a guided page, without controls."""
+    if part.kind == "verdicts":
+        own = tables.by_paper(_rows())[part.name]
+        return markdown.table(tables.claims(own), link=f"../results/ledger/{part.name}.md")
+    if part.kind == "trained":
+        (row,) = (row for row in _rows() if row.experiment.id == part.name)
+        sketch, note = page.draw(verdict.deciding(row)), ""
+    else:
+        values = {name: None if value == OFF else value for name, value in part.values.items()}
+        figure = figures.FIGURES[VIEWS[part.name].figures[0]]
+        sketch = figures.make_sketch(
+            figure.name, **{k: v for k, v in values.items() if k in figure.parameters}
+        )
+        note = "<p>To change this picture, run <code>stopgrad explore</code> and open Papers.</p>"
+    return f'<div class="drawn">{page.picture(sketch).replace("h3>", "b>")}{note}</div>'
 
 
 def on_page_content(html: str, **_: Any) -> str:

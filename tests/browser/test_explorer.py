@@ -6,6 +6,7 @@ import time
 import pytest
 from axe_playwright_python.sync_playwright import Axe
 
+from stopgrad.explorer import guides
 from stopgrad.lab.papers import EXPERIMENTS
 
 PLOT = ".plot .main-svg"
@@ -188,9 +189,47 @@ def test_a_claim_is_searched_and_has_one_verdict(open_page):
     assert page.get_by_label("search").input_value() == "imagenet  DIRECTPRED"
 
 
+FILLED = (
+    "() => [...document.querySelectorAll('[data-part]')].every((e) => e.querySelector('.main-svg, .claims'))"
+)
+
+
+@pytest.mark.parametrize("paper", guides.PAPERS)
+def test_a_guided_page_is_whole_and_fits_a_telephone(paper, open_page):
+    page = open_page(f"/papers/{paper}")
+    page.wait_for_selector(PLOT)
+    page.wait_for_function(FILLED)
+    assert page.locator(".claims li").count() == sum(claim.paper == paper for claim in EXPERIMENTS.values())
+    assert min(page.eval_on_selector_all(".equation math", "(all) => all.map((e) => e.clientHeight)")) > 12
+    page.set_viewport_size({"width": 390, "height": 800})
+    page.wait_for_function("() => document.documentElement.scrollWidth <= 390")
+
+
+def test_a_live_picture_follows_its_own_slider_and_leads_to_its_view(open_page):
+    page = open_page("/papers/zhang2022")
+    first, second = page.locator(".live").nth(0), page.locator(".live").nth(1)
+    first.get_by_text("The vectors collapse").wait_for()
+    set_slider(second, "d, de-correlation", 2.5)
+    second.get_by_text("The vectors use 4 of 4").wait_for()
+    assert "The vectors collapse" in first.inner_text()
+    second.locator("a[href*='decorrelation=2.5']").click()
+    page.get_by_role("heading", name="De-centring and de-correlation").wait_for()
+    regime(page).get_by_text("The vectors use 4 of 4").wait_for()
+    assert page.locator(".equations math").count() > 3
+
+
 @pytest.mark.parametrize("scheme", ["light", "dark"])
 @pytest.mark.parametrize(
-    "path", ["/dynamics/mode", "/dynamics/phase", "/runs", "/runs/byol", "/ledger", "/ledger/tian2021-fig3"]
+    "path",
+    [
+        "/dynamics/mode",
+        "/dynamics/phase",
+        "/runs",
+        "/runs/byol",
+        "/ledger",
+        "/ledger/tian2021-fig3",
+        "/papers/raft2021",
+    ],
 )
 def test_nothing_serious_for_screen_readers(path, scheme, open_page):
     page = open_page(path, color_scheme=scheme)

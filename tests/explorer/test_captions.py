@@ -182,6 +182,36 @@ def test_the_texts_of_a_phase_diagram(tau):
     assert ("β =" in caption(sketch)) == (tau is None)
 
 
+def test_the_bound_of_raft():
+    for a, b in product((*ends("bound", "a"), 1), (*ends("bound", "b"), 1)):
+        sketch = make_sketch("raft-bound", a=a, b=b)
+        above, constant, above_sum = numbers(sketch, "points, # lie above .* = #, and # above")
+        assert (above, constant) == (0, pytest.approx(1 / a + 1 / b, rel=0.005))
+        assert (above_sum > 0) == (a * b < 1)
+        assert max(sketch.data[0]["y"] / sketch.data[0]["x"]) > 0.9 * constant  # the bound is tight
+
+
+@pytest.mark.parametrize("b", ends("mirror", "b"))
+def test_raft_is_byol_in_a_mirror_and_only_there(b):
+    for start in ("mirrored", "same", "no-predictor"):
+        sketch = make_sketch("raft-mirror", start=start, b=b, seed=3)
+        (spread, cross), (raft_spread, raft_cross) = lines(sketch, "BYOL'"), lines(sketch, "RAFT")
+        is_mirrored = np.allclose(spread, raft_spread) and np.allclose(cross + raft_cross, 4)
+        assert is_mirrored == (start == "mirrored") == ("the same projections" in caption(sketch))
+
+
+@pytest.mark.parametrize(("centring", "decorrelation", "said"), [
+    (0, 0, "collapse"), (0, 3, "collapse"), (0.5, 0, "use 3 of 4"), (1, 0, "use 3 of 4"),
+    (1, 2, "use 4 of 4"), (1.5, 3, "use 4 of 4"),
+])  # fmt: skip
+def test_centre_and_residual(centring, decorrelation, said):
+    sketch = make_sketch("centre-and-residual", centring=centring, decorrelation=decorrelation)
+    (m_o,), (m_r,) = lines(sketch, "centre m<sub>o</sub>"), lines(sketch, "residual m<sub>r</sub>")
+    np.testing.assert_allclose(m_o**2 + m_r**2, 1)
+    assert caption(sketch).startswith(f"The vectors {said}")
+    assert numbers(sketch, "from # to #") == pytest.approx(m_o[[0, -1]], abs=0.006)
+
+
 def values_of(view, **changes):
     coarse = {"x": "eta=0:0.4:2", "y": "p0=-1:1.5:2", "t_end": 5} if view.apart else {}
     return view.query().model_dump() | coarse | ({view.slow: False} if view.slow else {}) | changes

@@ -41,6 +41,9 @@ SMALL = {
     "two-eigenvalues": {},
     "continuing": {"points": 5, "t_end": 20.0},
     "matrix-flow": {"n": 3, "points": 9, "t_end": 30.0},
+    "raft-bound": {"points": 9},
+    "raft-mirror": {},
+    "centre-and-residual": {},
 }
 
 

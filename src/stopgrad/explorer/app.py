@@ -32,6 +32,7 @@ from starlette.requests import Request
 from starlette.staticfiles import StaticFiles
 
 from stopgrad.errors import UsageError
+from stopgrad.explorer import guides
 from stopgrad.explorer.claims import Claims
 from stopgrad.explorer.first import FIRST
 from stopgrad.explorer.imports import ALL, RUNS, import_all
@@ -43,7 +44,7 @@ from stopgrad.server.notebooks import PREFIX_HEADER
 
 LONGEST = 30.0  # seconds that one request may take
 NOT_GIVEN: dict[int | str, dict[str, Any]] = {404: {"description": "There is none of this name."}}
-PAGES = ("dynamics", "runs", "ledger")
+PAGES = ("papers", "dynamics", "runs", "ledger")
 STATIC = Path(str(resources.files("stopgrad.explorer").joinpath("static")))
 
 
@@ -78,7 +79,16 @@ def create_app(runs: Sequence[Path], store: Path, labelling: APIRouter | None = 
     app.include_router(_runs(known), prefix="/api")
     app.add_api_route("/api/ledger", claims.every, tags=["ledger"])
     app.add_api_route("/api/ledger/{name}", claims.one, tags=["ledger"], responses=NOT_GIVEN)
+    app.add_api_route("/api/ledger/{name}/picture", claims.shown, tags=["ledger"], responses=NOT_GIVEN)
+    app.add_api_route("/api/papers/{name}", _paper, tags=["theory"], responses=NOT_GIVEN)
     return app
+
+
+def _paper(name: str) -> dict[str, Any]:
+    """Return the guided page of a paper as HTML, and the short names of all papers."""
+    if name not in guides.PAPERS:
+        raise HTTPException(404, f"no paper '{name}'")
+    return {"name": name, "html": guides.page(name), "papers": guides.PAPERS}
 
 
 def _refused(request: Request, error: Exception) -> Response:
@@ -254,4 +264,5 @@ def _trained(view: View, claims: Claims) -> Any:
 def _described(view: View) -> dict[str, Any]:
     controls = [{"kind": type(control).__name__.lower(), **vars(control)} for control in view.controls]
     record = "This is a linear model, and no forecast for your runs."
-    return {**vars(view), "controls": controls, "trained": bool(view.trained), "record": record}
+    more = {"trained": bool(view.trained), "record": record, "equations": guides.equations(view.name)}
+    return {**vars(view), "controls": controls, **more}

@@ -49,6 +49,12 @@ class Claims:
             raise HTTPException(404, f"no claim '{name}'")
         return {"id": name, "html": content, "command": summary["command"]}
 
+    def shown(self, name: str) -> dict[str, Any]:
+        """Return the picture of a claim that a paper's page shows."""
+        if not name.startswith(shipped.WITH_PICTURE) or name not in shipped.read():
+            raise HTTPException(404, f"no picture of '{name}'")
+        return self.picture(name) or {}
+
     def picture(self, name: str) -> dict[str, Any] | None:
         """Return the data of a claim's picture, or None if there are no results to draw."""
         from stopgrad.explorer.pictures import framed

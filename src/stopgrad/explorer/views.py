@@ -65,7 +65,7 @@ class View:
         click: two controls (x and y) that are set by a click into the first panel of the first picture.
         slow: argument of the first picture that adds slow parts. They are requested when no control moves.
         slow_without: ``slow`` has an effect only while this control is off.
-        says: whether the first picture's subtitle describes the regime. The page then shows it separately.
+        says: how many lines of the first picture's subtitle give the outcome. The page shows them above it.
         apart: two choices that must have different values.
         trained: pair of axes chosen in ``apart`` -> claims in the ledger about networks trained over them.
     """
@@ -79,7 +79,7 @@ class View:
     click: tuple[str, str] | None = None
     slow: str | None = None
     slow_without: str | None = None
-    says: bool = False
+    says: int = 1
     apart: tuple[str, str] | None = None
     trained: Mapping[frozenset[str], tuple[str, ...]] = field(default_factory=dict)
 
@@ -129,11 +129,13 @@ TAU0 = Slider("tau0", "τ(0), the target's share at the start", 0, 1, 0.0)
 P0 = Slider("p0", "p(0), predictor's eigenvalue at the start", -1, 1.5, 0.3)
 S0 = Slider("s0", "s(0), data's eigenvalue at the start", 0, 1.5, 0.2)
 T_END = Slider("t_end", "t, end of the time axis", 1, 1000, 80, "log")
+SEED = Slider("seed", "seed of the start", 0, 99, 0, whole=True)
+WEIGHT = Slider("b", "b, weight of the target's term", 0.1, 10, 1.0, "log")
 
 AXES = {
     "eta=0:0.4:41": "η, weight decay",
     "beta=0.01:3:41:log": "β, rate of the target",
-    "alpha_p=0.01:30:41:log": "α_p, predictor's learning rate",
+    "alpha_p=0.01:30:41:log": "αₚ, predictor's learning rate",
     "sigma2=0:2:41": "σ², variance of the views",
     "p0=-1:1.5:41": "p(0), predictor's eigenvalue at the start",
     "s0=0:1.5:41": "s(0), data's eigenvalue at the start",
@@ -156,7 +158,7 @@ VIEWS: dict[str, View] = {
             "al. 2021, section 3). Click into the plane to start a solution there.",
             ("mode-plane", "mode-course"),
             (ETA, ALPHA_P, SIGMA2, TAU, BETA, TAU0, P0, S0, T_END),
-            click=("p0", "s0"), slow="basin", slow_without="fixed_tau", says=True,
+            click=("p0", "s0"), slow="basin", slow_without="fixed_tau", says=2,
         ),
         View(
             "triplet", "Three weights", "Three weights: w, w_p and w_a",
@@ -168,6 +170,7 @@ VIEWS: dict[str, View] = {
                 Slider("l_s", "λ_s, one view's variance", 1, 4, 1.0),
                 ALPHA_P, Slider("beta", BETA.label, 0.01, 10, 1.0, "log"),
             ),
+            says=0,
         ),
         View(
             "eigenvalues", "Two eigenvalues", "Two eigenvalues of the representation",
@@ -186,7 +189,7 @@ VIEWS: dict[str, View] = {
                 ),
                 Slider("first", "λ₁ at the start", 0, 1.5, 0.1),
                 Slider("second", "λ₂ at the start", 0, 1.5, 0.6),
-                Slider("exponent", "exponent of the predictor's spectrum", 0.25, 2, 1.0),
+                Slider("exponent", "γ, exponent of the predictor's spectrum", 0.25, 2, 1.0),
                 Slider("eps", "ε, added to the predictor's eigenvalues", 0, 0.5, 0.0),
                 Slider("t_end", T_END.label, 1, 1000, 20, "log"),
             ),
@@ -201,7 +204,7 @@ VIEWS: dict[str, View] = {
                 ETA, ALPHA_P, SIGMA2, Slider("tau", TAU.label, 0, 1.5, 1.0),
                 Slider("n", "n, inputs and outputs", 2, 16, 6, whole=True),
                 Slider("angle", "angle between their eigenvectors at the start", 0.01, 2, 0.2, "log"),
-                Slider("seed", "seed of the start", 0, 99, 0, whole=True),
+                SEED,
                 Slider("t_end", T_END.label, 1, 1000, 200, "log"),
             ),
         ),
@@ -215,6 +218,7 @@ VIEWS: dict[str, View] = {
                 replace(ETA, default=0.02), ALPHA_P, replace(BETA, default=0.01),
                 replace(T_END, label="t, length of the training", default=200),
             ),
+            says=2,
         ),
         View(
             "phase", "Phase diagram", "Phase diagram over any two parameters",
@@ -234,6 +238,40 @@ VIEWS: dict[str, View] = {
                 replace(T_END, default=200),
             ),
             apart=("x", "y"), trained=TRAINED,
+        ),
+        View(
+            "bound", "Bound", "BYOL' bounds BYOL",
+            "BYOL's loss is bounded by a sum of two simpler ones (Shi et al. 2020, Theorem 4.1).",
+            ("raft-bound",),
+            (Slider("a", "a, weight of the alignment", 0.1, 10, 1.0, "log"), replace(WEIGHT, default=0.1)),
+        ),
+        View(
+            "mirror", "Mirror", "RAFT is BYOL' in a mirror",
+            "A small linear network learns to follow its target, or to run away from it (Shi et al. 2020, "
+            "Theorem 5.1).",
+            ("raft-mirror",),
+            (
+                Choice(
+                    "start", "RAFT's predictor at the start",
+                    {
+                        "mirrored": "minus that of BYOL'", "same": "that of BYOL'",
+                        "no-predictor": "neither has one",
+                    },
+                    "mirrored",
+                ),
+                WEIGHT, SEED,
+            ),
+        ),
+        View(
+            "centre", "Centre", "De-centring and de-correlation",
+            "A small linear network without a predictor gets the two effects by which Zhang et al. 2022 "
+            "explain SimSiam and contrastive learning.",
+            ("centre-and-residual",),
+            (
+                Slider("centring", "c, de-centring", 0, 1.5, 0.0),
+                Slider("decorrelation", "d, de-correlation", 0, 3, 0.0),
+                SEED,
+            ),
         ),
     )
 }  # fmt: skip

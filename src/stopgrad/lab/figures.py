@@ -24,7 +24,16 @@ from stopgrad.errors import UsageError, nearest, unknown
 from stopgrad.lab.papers import EXPERIMENTS
 from stopgrad.report.page import frame, panel
 from stopgrad.theory.domain import DOMAINS, POSITIVE, number, several, span, whole
-from stopgrad.theory.figures import continuing, hyper_parameters, matrices, mode, pair, plane, sketch
+from stopgrad.theory.figures import (
+    continuing,
+    hyper_parameters,
+    matrices,
+    mode,
+    pair,
+    plane,
+    sketch,
+    unit_vectors,
+)
 
 SUFFIXES = (".html", ".png", ".svg")
 WIDTH, PAGE_WIDTH = 1200, 900  # pixels of an image, and the fewest of a picture on a page
@@ -86,6 +95,9 @@ FIGURES: dict[str, Figure] = {
             continuing.continuing,
         ),
         Figure("matrix-flow", "Predictor and correlation as matrices", "", matrices.matrix_flow),
+        Figure("raft-bound", "BYOL' bounds BYOL from above", "", unit_vectors.raft_bound),
+        Figure("raft-mirror", "RAFT and BYOL' from one encoder", "", unit_vectors.raft_mirror),
+        Figure("centre-and-residual", "De-centring and de-correlation", "", unit_vectors.centre_and_residual),
     )
 }
 

@@ -3,9 +3,10 @@ import { Dynamics } from "./dynamics.js";
 import { Label } from "./label/index.js";
 import { Ledger } from "./ledger.js";
 import { ROOT } from "./page.js";
+import { Papers } from "./papers.js";
 import { Runs } from "./runs.js";
 
-const PARTS = { dynamics: Dynamics, runs: Runs, ledger: Ledger, label: Label };
+const PARTS = { papers: Papers, dynamics: Dynamics, runs: Runs, ledger: Ledger, label: Label };
 const main = document.getElementById("view");
 const places = new Map(); // path of a list -> how far it was scrolled when it was left
 let shown = null, shownPath = null;

@@ -1,10 +1,11 @@
 // Controls of a view. Each has: name, element, initial, value (a number, a word, or null where switched off).
-import { make } from "./page.js";
+import { make, subscripts } from "./page.js";
 
 const NOTCHES = 500;
 
-export function control(about, given, tell) {
-  return about.kind === "choice" ? new Choice(about, given, tell) : new Slider(about, given, tell);
+/** `prefix` begins the ids, which must differ if a page has a view twice. */
+export function control(about, given, tell, prefix = "") {
+  return about.kind === "choice" ? new Choice(about, given, tell) : new Slider(about, given, tell, prefix);
 }
 
 class Choice {
@@ -28,16 +29,16 @@ class Choice {
 }
 
 class Slider {
-  constructor(about, given, tell) {
+  constructor(about, given, tell, prefix) {
     Object.assign(this, about);
     this.initial = about.default;
-    const id = `control-${about.name}`;
+    const id = `${prefix}control-${about.name}`;
     this.range = make("input", { type: "range", id, min: 0, max: NOTCHES, step: "any" });
     if (about.whole) Object.assign(this.range, { min: about.low, max: about.high, step: 1 });
     else this.range.step = 1;
     this.number = make("input", { type: "number", step: about.whole ? 1 : "any", min: about.low, max: about.high });
     this.number.setAttribute("aria-label", `${about.label}, as a number`);
-    this.element = make("div", { className: "slider" }, make("label", { htmlFor: id, textContent: about.label }), this.number, this.range);
+    this.element = make("div", { className: "slider" }, make("label", { htmlFor: id }, ...subscripts(about.label)), this.number, this.range);
     if (about.off !== null) this.addSwitch(tell);
     this.value = this.read(given);
     this.range.addEventListener("input", () => { this.set(this.at(Number(this.range.value))); tell(); });

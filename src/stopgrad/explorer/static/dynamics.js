@@ -1,36 +1,48 @@
 // The theory under sliders: a view is pictures, and the controls that are their arguments.
 import { control } from "./controls.js";
-import { ask, copier, make, Picture, ROOT } from "./page.js";
+import { ask, copier, make, Picture, ROOT, subscripts } from "./page.js";
 
 const REST = 250; // ms without a change after which the address follows, and the slow part of a picture
 
 export class Dynamics {
-  static views = null;
+  static asked = null;
+
+  static views() {
+    return Dynamics.asked ??= ask(`${ROOT}api/views`).catch((error) => {
+      Dynamics.asked = null;
+      throw error;
+    });
+  }
 
   constructor(root) {
     this.root = root;
   }
 
   async enter(name, query) {
-    Dynamics.views ??= await ask(`${ROOT}api/views`);
-    this.view = Dynamics.views.find((view) => view.name === name) ?? Dynamics.views[0];
+    this.views = await Dynamics.views();
+    this.view = this.views.find((view) => view.name === name) ?? this.views[0];
     document.title = `${this.view.title} – stopgrad explorer`;
     this.controls = this.view.controls.map((one) => control(one, query.get(one.name), () => this.changed()));
-    this.pictures = [];
-    this.regime = make("div", { className: "regime", role: "status" });
-    this.charts = make("div", { className: "pictures" });
-    this.measured = make("div", { className: "pictures" });
-    const form = make("form", { className: "controls", ariaLabel: "Parameters" });
-    form.append(...this.controls.map((one) => one.element), this.buttons());
-    form.addEventListener("submit", (event) => event.preventDefault());
+    const form = this.layOut([...this.controls.map((one) => one.element), this.buttons()]);
     this.root.replaceChildren(
       this.tabs(),
-      make("section", {}, make("h1", { textContent: this.view.title }), make("p", { textContent: this.view.about }),
-        make("p", { className: "note", textContent: this.view.record })),
+      make("section", { className: "about-view" },
+        make("div", {}, make("h1", {}, ...subscripts(this.view.title)), make("p", {}, ...subscripts(this.view.about)),
+          make("p", { className: "note", textContent: this.view.record })),
+        make("div", { className: "equations", innerHTML: this.view.equations })),
       make("div", { className: "lab" }, form, make("div", {}, this.regime, this.charts, this.measured)),
     );
     this.keepApart();
     await this.update(true);
+  }
+
+  /** Makes the places of the pictures, and returns a form with these elements. */
+  layOut(elements) {
+    this.pictures = [];
+    this.regime = make("div", { className: "regime", role: "status" });
+    this.charts = make("div", { className: "pictures" });
+    this.measured = make("div", { className: "pictures" });
+    return make("form", { className: "controls", ariaLabel: "Parameters", onsubmit: (event) => event.preventDefault() }, ...elements);
   }
 
   /** Two choices of one thing, such as the axes of a picture, exclude each other. */
@@ -47,7 +59,7 @@ export class Dynamics {
   }
 
   tabs() {
-    const links = Dynamics.views.map((view) => {
+    const links = this.views.map((view) => {
       const link = make("a", { href: `${ROOT}dynamics/${view.name}`, textContent: view.tab });
       if (view === this.view) link.setAttribute("aria-current", "page");
       return link;
@@ -151,13 +163,9 @@ export class Dynamics {
       this.charts.append(picture.element);
     }
     for (const one of this.controls) one.rest?.(answer.idle.includes(one.name));
-    this.regime.replaceChildren();
     this.charts.hidden = false;
-    if (this.view.says) {
-      const [first] = answer.pictures;
-      this.regime.replaceChildren(...first.reading.map((line) => make("p", { textContent: line })));
-      first.reading = [];
-    }
+    const said = answer.pictures[0].reading.splice(0, this.view.says);
+    this.regime.replaceChildren(...said.map((line) => make("p", {}, ...subscripts(line))));
     await Promise.all(answer.pictures.map((content, i) => this.pictures[i].draw(content)));
     if (this.view.trained) await this.trained();
   }

@@ -77,9 +77,9 @@ export class Picture {
 
   async draw(content) {
     this.content = content;
-    this.heading.textContent = plain(content.heading);
+    this.heading.replaceChildren(...subscripts(content.heading));
     this.heading.hidden = !content.heading;
-    this.reading.textContent = content.reading.map(plain).join(" ");
+    this.reading.replaceChildren(...subscripts(content.reading.join(" ")));
     await plotly;
     await this.redraw();
   }
@@ -123,7 +123,8 @@ export class Picture {
   }
 }
 
-/** Plotly's few tags, as text: subscripts are Unicode's where it has them. */
-function plain(html) {
-  return html.replace(/<sub>(.*?)<\/sub>/g, "_$1").replace(/<sup>T<\/sup>/g, "ᵀ").replace(/<[^>]+>/g, "");
+/** Text and elements for a line with plotly's few tags. A single letter after _ is a subscript too, as in α_p. */
+export function subscripts(html) {
+  const parts = html.replace(/(?<=(?<![\p{L}\d])\p{L})_([a-z])\b/gu, "<sub>$1</sub>").replace(/<sup>T<\/sup>/g, "ᵀ").split(/<sub>(.*?)<\/sub>/);
+  return parts.map((part, i) => (i % 2 ? make("sub", { textContent: part }) : part.replace(/<\/?[a-z][^>]*>/g, "")));
 }

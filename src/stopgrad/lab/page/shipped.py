@@ -17,8 +17,11 @@ if TYPE_CHECKING:
 
 FILE = Path(__file__).with_suffix(".json.xz")
 IN_CLONE = Path("src/stopgrad/lab/page") / FILE.name
-WITH_PICTURE = "tian2021-phase-"
-"""Start of the names of the claims whose picture the explorer also shows beside the theory."""
+WITH_PICTURE = (
+    "tian2021-phase-", "tian2021-fig2", "halvagal2023-fig5", "halvagal2023-isoloss", "raft2021-collapse",
+    "zhang2022-tbl2", "zhang2022-tbl4",
+)  # fmt: skip
+"""Start of the names of the claims whose picture is also shown beside the theory or in a paper's page."""
 
 
 def summary(row: "Row") -> dict[str, Any]:
@@ -50,8 +53,9 @@ def summary(row: "Row") -> dict[str, Any]:
 
 def picture(row: "Row") -> dict[str, Any] | None:
     """Return the data and the layout of a claim's picture; None if there are no results to draw."""
-    from stopgrad.lab.page import html
+    from stopgrad.lab.page import html, verdict
 
+    row = verdict.deciding(row)
     sketch = html.draw(row) if row.finished else None
     return None if sketch is None else sketch.content()
 

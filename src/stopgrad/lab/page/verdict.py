@@ -211,7 +211,7 @@ def _figures(check: _Check, row: Row) -> tuple[str, str, str]:
         for own in (row.values(arm, measure) for arm in arms)
     ]
     theirs = " against ".join(measures.given(measure, value) for value in _of_paper(check, row))
-    names = " against ".join(f'"{arm}"' for arm in arms if len(row.arms) > 1)
+    names = " against ".join(f'"{arm}"' for arm in arms if arms != ["all"])
     return (
         measures.words(measure) + (names and f", {names}"),
         theirs and f"{theirs} on {row.experiment.paper_data}",

@@ -1,0 +1,128 @@
+"""Losses of unit vectors: RAFT's two theorems (raft2021), and centre and residual (zhang2022)."""
+
+from typing import Literal
+
+import numpy as np
+
+from stopgrad.errors import unknown
+from stopgrad.theory.domain import NONNEGATIVE, POSITIVE, number
+from stopgrad.theory.figures import style
+from stopgrad.theory.raft import bound_constant
+from stopgrad.theory.sphere import centred_pull, descend, noisy_views, raft_pull
+
+IMAGES, STEPS = 160, 300
+STARTS = ("mirrored", "same", "no-predictor")
+COLLAPSED = 0.05  # the size of the residual below which all vectors count as equal
+UNUSED = 0.02  # the variance below which a direction counts as unused
+
+
+def raft_bound(a: float = 1.0, b: float = 0.1, points: int = 400, seed: int = 0) -> style.Sketch:
+    """Plot L_BYOL against L_BYOL' = a L_align + b L_cross for random unit vectors, with the bound."""
+    constant = bound_constant(a, b)
+    # angles of p1, p2, t1 and t2 on a circle, at distances of very different sizes
+    random = np.random.default_rng(seed)
+    apart, first, second = random.standard_normal((3, points)) * 10 ** random.uniform(-1.5, 0.3, (3, points))
+    p1, p2 = np.zeros(points), apart
+    t1, t2 = p1 + first, p2 + second
+
+    def distance(one: np.ndarray, other: np.ndarray) -> np.ndarray:
+        return 2 - 2 * np.cos(one - other)
+
+    byol = (distance(p1, t2) + distance(p2, t1)) / 2
+    prime = a * distance(p1, p2) + b * (distance(p1, t1) + distance(p2, t2)) / 2
+    figure = style.sketch(
+        "BYOL' bounds BYOL from above",
+        f"Of {points} points, {(byol > constant * prime).sum()} lie above the bound with 1/a + 1/b = "
+        f"{constant:.3g}, and {(byol > (a + b) * prime).sum()} above the line with a + b = {a + b:.3g}.<br>"
+        "Each point has random predictions and targets for the two views of one image.",
+        height=320,
+    )
+    ends = np.array([1e-5, 1e2])
+    style.dots(figure, prime, byol, "an image", {"size": 5, "color": style.BLUE, "opacity": 0.6})
+    style.line(figure, ends, constant * ends, "bound, with 1/a + 1/b", style.GREEN)
+    style.line(figure, ends, (a + b) * ends, "with a + b", style.RED, dash="dot")
+    style.axes(figure, "loss of BYOL'", "loss of BYOL", x_range=(-4, 2), y_range=(-3.5, 1))
+    figure.update_xaxes(type="log", dtick=1)
+    figure.update_yaxes(type="log", dtick=1)
+    return figure
+
+
+def raft_mirror(
+    start: Literal["mirrored", "same", "no-predictor"] = "mirrored", b: float = 1.0, seed: int = 0
+) -> style.Sketch:
+    """Train a linear network with BYOL' and with RAFT, for a = 1, and plot both.
+
+    Args:
+        start: RAFT's first predictor is minus that of BYOL', or the same. Or neither method has one.
+        b: the weight of L_cross, > 0.
+    """
+    if start not in STARTS:
+        raise unknown("start", start, list(STARTS))
+    b, random = number("b", b, POSITIVE), np.random.default_rng(seed)
+    x = noisy_views((1.0, 0.8, 0.6), 0.2, IMAGES // 2, seed)
+    W = np.column_stack([np.eye(3), np.full(3, 0.3)]) + 0.2 * random.standard_normal((3, 4))
+    W_p = None if start == "no-predictor" else 0.6 * random.standard_normal((3, 3))
+    mirrored = -W_p if W_p is not None and start == "mirrored" else W_p
+    byol, raft = (
+        descend(x, W, predictor, raft_pull(1, sign * b), STEPS // 2, lr=0.3 / (1 + b), tau=0.9)
+        for predictor, sign in ((W_p, 1), (mirrored, -1))
+    )
+    gap = np.abs(byol.z - raft.z).max()
+    said = (
+        "the same projections at every step" if gap < 1e-9 else f"projections that differ by up to {gap:.2g}"
+    )
+    figure = style.sketch(
+        "RAFT and BYOL' from one encoder",
+        f"The two methods have {said}.<br>"
+        "Left: a spread of 0 is a collapse. Right: at 0, p equals the target. At 4, it is opposite.",
+        panels=("spread of the projections", "distance from the target"),
+        height=290,
+        gap=0.14,
+    )
+    steps = np.arange(len(byol.z), dtype=float)
+    for name, course, colour, dash, width in (
+        ("BYOL'", byol, style.BLUE, "solid", 5),
+        ("RAFT", raft, style.ORANGE, "dash", 2),
+    ):
+        spread = np.sqrt(course.z.var(axis=(1, 2)).sum(axis=1))
+        cross = np.square(course.p - course.t).sum(axis=3).mean(axis=(1, 2))
+        style.line(figure, steps, spread, name, colour, dash=dash, width=width)
+        style.line(figure, steps, cross, name, colour, dash=dash, width=width, col=2)
+    style.axes(figure, "step", "spread", x_range=(0, len(steps)), y_range=(-0.03, 1.03))
+    style.axes(figure, "step", "L<sub>cross</sub>", col=2, x_range=(0, len(steps)), y_range=(-0.1, 4.1))
+    return figure
+
+
+def centre_and_residual(centring: float = 0.0, decorrelation: float = 0.0, seed: int = 0) -> style.Sketch:
+    """Train a linear network without a predictor, with an extra gradient, and plot how its vectors spread.
+
+    Args:
+        centring, decorrelation: see :func:`stopgrad.theory.sphere.centred_pull`; >= 0.
+    """
+    pull = centred_pull(
+        number("centring", centring, NONNEGATIVE), number("decorrelation", decorrelation, NONNEGATIVE)
+    )
+    x = noisy_views((2.0, 1.0, 0.5, 0.3), 0.5, IMAGES, seed)
+    W = np.column_stack([np.eye(4), [0.5, 0.4, 0.3, 0.2]])
+    Z = descend(x, W, None, pull, STEPS, lr=0.5).z.reshape(STEPS, -1, len(W))
+    centre = Z.mean(axis=1, keepdims=True)
+    variances = np.linalg.eigvalsh((Z - centre).mT @ (Z - centre) / Z.shape[1]).clip(min=0)
+    m_o, m_r = np.linalg.norm(centre, axis=(1, 2)), np.sqrt(variances.sum(axis=1))
+    used = f"The vectors use {(variances[-1] >= UNUSED).sum()} of {len(W)} directions"
+    figure = style.sketch(
+        "Centre and residual in training",
+        f"{'The vectors collapse' if m_r[-1] < COLLAPSED else used}: the centre goes from {m_o[0]:.2f} to "
+        f"{m_o[-1]:.2f}.<br>Right: each line is the variance along one principal axis. Below {UNUSED:g}, we "
+        "call a direction unused.",
+        panels=("centre and residual", "directions in use"),
+        height=290,
+        gap=0.14,
+    )
+    steps = np.arange(STEPS, dtype=float)
+    style.line(figure, steps, m_o, "centre m<sub>o</sub>", style.RED)
+    style.line(figure, steps, m_r, "residual m<sub>r</sub>", style.BLUE)
+    for one in variances.T:
+        style.line(figure, steps, one, "variance", style.GREEN, col=2)
+    style.axes(figure, "step", "size", x_range=(0, STEPS), y_range=(-0.03, 1.03))
+    style.axes(figure, "step", "variance", col=2, x_range=(0, STEPS), y_range=(-0.02, 0.7))
+    return figure
