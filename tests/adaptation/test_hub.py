@@ -135,6 +135,6 @@ def test_a_training_from_weights_is_compared_with_them_as_published(stripes, sou
     run = Run(tmp_path)
     compared = run.summary["published"]
     assert (compared["result"]["size"], compared["frozen"]["size"]) == (16, PUBLISHED)
-    assert ">frozen network<" in run.folder.report.read_text().partition("</header>")[0]
+    assert ">frozen network<" in run.folder.report.read_text()
     run.summary["learned"]["better"], compared["interval"] = True, [-0.2, -0.1]
     assert answer(run).headline == "The frozen network is better than this encoder."

@@ -128,7 +128,7 @@ def test_diagnose_compare_report_and_explorer_take_it(run, stopgrad, tmp_path):
     assert stopgrad("diagnose", run).status == 0
     assert sg.compare(run, quiet=True)["ranking"][0]["score"] > 0.5
     page = (run / "report.html").read_text()
-    assert ">frozen network<" in page.partition("</header>")[0]
+    assert ">frozen network<" in page
     assert "<b>stripes" not in page
     shown = Run(run).evaluation
     assert page.partition("Mode 2:")[2].partition('alt="')[2].startswith(shown.ids[shown.h[:, 1].argmin()])

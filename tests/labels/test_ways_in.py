@@ -79,7 +79,7 @@ def test_the_estimators_learn_from_the_same_rows(case):
         return
     with warnings.catch_warnings(record=True) as caught:
         warnings.simplefilter("always", UserWarning)
-        fitted = sg.Classifier().fit(VECTORS[:COUNT], cells)
+        fitted = sg.Classifier(no_label="NA" if "NA" in list(cells) else -1).fit(VECTORS[:COUNT], cells)
     assert set(fitted.classes_) == {cell for cell, label in zip(cells, labels, strict=True) if label}
     marks = {cell for cell, label in zip(cells, labels, strict=True) if not label and isinstance(cell, str)}
     told = [str(one.message) for one in caught if "no label" in str(one.message)]
@@ -368,8 +368,8 @@ def test_positions_are_not_taken_for_the_numbers_of_files(read):
     for images in ("data", paths):
         with pytest.raises(UsageError, match="got 5 for 12 images"):
             read(images, pd.Series([None, *KINDS[1:6]]).dropna())
-    with pytest.warns(UserWarning, match="the index of the Series differs"):
-        assert read(paths[::-1], pd.Series(KINDS, range(1, COUNT + 1))).labels == KINDS
+    with pytest.raises(UsageError, match="the index of the Series differs"):
+        read(paths[::-1], pd.Series(KINDS, range(1, COUNT + 1)))
 
 
 @readers
@@ -389,14 +389,19 @@ def test_groups_and_batches_may_name_their_files(silent):
 
 @readers
 @pytest.mark.parametrize("images", [lambda: PIXELS, saved, folder, lambda: frame(KINDS)["path"]])
-def test_an_index_that_is_not_used_gets_a_warning(images, read):
-    with pytest.warns(UserWarning, match="labels: the index of the Series differs"):
-        assert read(images(), pd.Series(KINDS, SHUFFLED)).labels == KINDS
+def test_an_index_against_the_order_is_refused(images, read):
+    with pytest.raises(UsageError, match="labels: the index of the Series differs"):
+        read(images(), pd.Series(KINDS, SHUFFLED))
+
+
+@readers
+def test_the_index_of_a_split_can_only_mean_its_order(read, silent):
+    assert read(PIXELS, pd.Series(KINDS, 3 * SHUFFLED)).labels == KINDS
 
 
 @pytest.mark.parametrize("what", ["groups", "batches"])
-def test_so_does_that_of_groups_and_batches(what):
-    with pytest.warns(UserWarning, match=f"{what}: the index"):
+def test_so_is_that_of_groups_and_batches(what):
+    with pytest.raises(UsageError, match=f"{what}: the index"):
         as_data(PIXELS, **{what: pd.Series(PATIENTS, SHUFFLED)})
 
 
@@ -427,8 +432,9 @@ def test_the_classifier_takes_nan_among_names_for_no_label(silent):
 
 def test_the_classifier_knows_the_marks_of_tables():
     labels = [*TRUTH[:21], *["unlabeled", "NA", "-1.0"] * 13]
-    with pytest.warns(UserWarning, match="no label: NA, unlabeled"):
-        assert sg.Classifier().fit(VECTORS, labels).classes_.tolist() == list("abc")
+    with pytest.raises(UsageError, match="'NA' may be a class or no label"):
+        sg.Classifier().fit(VECTORS, labels)
+    assert sg.Classifier(no_label="NA").fit(VECTORS, labels).classes_.tolist() == list("abc")
     assert len(sg.Classifier(no_label=None).fit(VECTORS, labels).classes_) == 6
 
 
@@ -446,5 +452,5 @@ def test_the_estimators_match_indexes(silent):
     figures = [sg.Classifier().fit(table, labels, random=one).figures_ for one in (range(25), drawn[::-1])]
     assert figures[0] == figures[1]
     sg.Classifier().fit(VECTORS[::-1], labels)  # as after train_test_split
-    with pytest.warns(UserWarning, match="y: the index"):
+    with pytest.raises(UsageError, match="y: the index"):
         sg.Classifier().fit(VECTORS, pd.Series(TRUTH)[::-1])

@@ -12,7 +12,7 @@ from stopgrad.data.sources import load_dataset, survey
 from stopgrad.errors import UsageError
 from stopgrad.labels.tables.label_table import read_tables
 from stopgrad.labels.tables.sheet import Sheet, csv_text
-from stopgrad.labels.tables.spreadsheet import read_text
+from stopgrad.labels.tables.spreadsheet import read_text, rows_of
 
 from .trees import at, fill, read, write
 
@@ -338,3 +338,9 @@ def test_zeros_lost_in_a_spreadsheet_split_no_class_and_no_patient(root, table):
     assert list(found.columns["label"].values()) == ["00", "01", "02"] * 4
     assert list(found.columns["group"].values()) == ["00", "01", "02", "3", "4", "5"] * 2
     assert "'1' as '01'" in found.notes[0]
+
+
+@pytest.mark.parametrize("count", [1, 2, 30])
+def test_tabs_separate_although_labels_have_commas_and_spaces(count):
+    rows = [[f"{i}.png", "tench, Tinca"] for i in range(count)]
+    assert [cells for _, cells in rows_of("\n".join(map("\t".join, rows)))] == rows

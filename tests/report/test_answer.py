@@ -1,6 +1,7 @@
 """The first screen: what is said of a run, and the commands that follow."""
 
 import json
+import re
 import shlex
 
 import pytest
@@ -10,6 +11,7 @@ from stopgrad.cli import app
 from stopgrad.config.resolve import resolve
 from stopgrad.diagnostics.diagnosis import VERDICTS
 from stopgrad.report.answer import MEANING, NO_FAULT, accuracies, answer, next_steps
+from stopgrad.report.html import parts
 from stopgrad.stored.run import Run
 
 WELL, COLLAPSED = ({"std": std, "effective_rank": 20.0} for std in (0.9, 0.001))
@@ -201,3 +203,22 @@ def test_without_a_control_the_gain_on_validation_images_is_named(tmp_path):
     said = answer(run)
     assert (said.tone, said.headline) == ("good", "The encoder has learned from your images.")
     assert "rose from 54.0 to 96.0 % on validation images" in said.learned
+
+
+@pytest.mark.parametrize(("compared", "decides"), [(16, False), (100, True), (500, True)])
+def test_the_first_screen_has_one_accuracy_from_the_most_test_images(compared, decides, tmp_path):
+    ours, frozen = (
+        {"score": score, "balanced": score - 0.15, "size": 96, "images_per_second": 9.0}
+        for score in (0.625, 0.25)
+    )
+    published = {
+        "weights": "resnet18", "measure": "knn", "train_images": compared, "test_images": compared,
+        "result": ours, "frozen": frozen, "gain": 0.375, "interval": [0.1, 0.6],
+    }  # fmt: skip
+    about = {"test_images": 500, "labelled_images": 1000, "chosen_by": "rule", "ignored": [], "chosen": None}
+    run_of(tmp_path, knn=0.944, adapted=about | {"tried": []}, published=published)
+    (tmp_path / "config.yaml").write_text("method: adapt\nsources: [{weights: resnet18, size: 96}]\n")
+    header, (accuracy, *_) = parts(Run(tmp_path), "", "")
+    assert re.findall(r"\d+\.\d %", header) == ["94.4 %"]
+    assert ("better than the frozen network" in header) == ("+37.5 points" in header) == decides
+    assert "62.5 %" in accuracy

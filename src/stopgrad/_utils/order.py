@@ -6,6 +6,8 @@ from collections.abc import Sequence
 from itertools import pairwise
 from typing import Any
 
+from stopgrad.errors import UsageError
+
 
 def natural(name: str) -> tuple[bool, list[str | float], str]:
     """Return the key that sorts the numbers in names by their value, and an empty name last.
@@ -41,8 +43,8 @@ def shares_index(series: Any, table: Any) -> bool:
 def matched(what: str, series: Any, table: Any) -> Any:
     """Return a Series in the order of a table with which it `shares_index`. Missing rows get NaN.
 
-    A default index may as well mean positions. Unless the table's own column tells which is meant, the Series
-    then stays as it is, with a warning.
+    A default index may as well mean positions. Unless the table's own column tells which is meant, this is
+    ambiguous, and raises `UsageError`.
     """
     if series.index.equals(table.index):
         return series
@@ -56,17 +58,26 @@ def matched(what: str, series: Any, table: Any) -> Any:
     fewest = min(len(series), len(table))
     if any(len(one) == fewest and counts_rows(one.index) for one in (series, table)):
         if len(series) == len(table):
-            warn_of_index(what)
+            raise ambiguous_index(what)
         return series
     return by_index
 
 
-def warn_of_index(what: str) -> None:
-    """Warn that a Series is taken by position, although its index says something else."""
-    warnings.warn(
-        f"{what}: the index of the Series differs from that of the images, and is not used; reorder it with "
-        ".loc[...], or give its .to_numpy() if its order is right",
-        stacklevel=2,
+def shuffles_rows(index: Any) -> bool:
+    """Whether an index has the positions of its rows, from 0 or from 1, in another order.
+
+    The index of a part of a table cannot be mistaken for positions.
+    """
+    rows = set(index)
+    is_all = rows in (set(range(len(index))), set(range(1, len(index) + 1)))
+    return is_all and not index.is_monotonic_increasing
+
+
+def ambiguous_index(what: str) -> UsageError:
+    """Return the error for a Series whose order and whose index pair it with different images."""
+    return UsageError(
+        f"{what}: the index of the Series differs from that of the images, so it is not clear which value "
+        "belongs to which; reorder it with .loc[...], or give its .to_numpy() if its order is right"
     )
 
 

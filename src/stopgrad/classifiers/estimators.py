@@ -20,7 +20,14 @@ from sklearn.utils.validation import check_array, check_is_fitted, column_or_1d,
 from torch import Tensor
 
 from stopgrad._utils.caller import state_kept
-from stopgrad._utils.order import counts_rows, has_index, matched, shares_index, warn_of_index
+from stopgrad._utils.order import (
+    ambiguous_index,
+    counts_rows,
+    has_index,
+    matched,
+    shares_index,
+    shuffles_rows,
+)
 from stopgrad.classifiers import choice, trust
 from stopgrad.classifiers._joined_groups import MOST_JOINED, are_most_joined
 from stopgrad.classifiers.alignment import NO_LABELS, TWICE, aligned, obstacle
@@ -152,8 +159,8 @@ class _FewLabels:
         column = _column(y, "y", count)
         # NumPy turns -1 into text when it stands among names
         marks = [] if self.no_label is None else [self.no_label, str(self.no_label)]
-        if self.no_label == -1:
-            marks += ["-1.0", *_marks_of_tables(column)]
+        if self.no_label == -1 or _is_na(self.no_label):
+            marks += ["-1", "-1.0", *_marks_of_tables(column, self.no_label)]
         known = np.array([not _is_missing(label) and label not in marks for label in column.tolist()])
         given = column[known]
         if given.dtype == object and not any(isinstance(label, str) for label in given):
@@ -168,7 +175,8 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
 
     Args:
         no_label: the value of ``y`` for a row without a label. None, NaN and "" always mean that. With the
-            default, so do texts such as "NA" and "unlabeled", as in a table of labels.
+            default or "NA", so do texts such as "unlabeled", as in a table of labels. With the default, "NA"
+            in ``y`` is an error, because it may be a class.
 
     Attributes:
         classes_: (T,), sorted.
@@ -407,20 +415,26 @@ def _in_order(X: Any, **given: Any) -> list[Any]:
         if shares_index(values, table) and (table is X or not counts_rows(values.index)):
             values = matched(name, values, table)
         elif has_index(values) and not counts_rows(values.index):
-            rows = list(range(len(values)))  # a part of a split has an index that cannot mean these
-            if has_index(table) or (values.index.tolist() != rows and set(values.index) == set(rows)):
-                warn_of_index(name)
-            table = table if has_index(table) else values
+            if has_index(table) or shuffles_rows(values.index):
+                raise ambiguous_index(name)
+            table = values
         ordered.append(values)
     return ordered
 
 
-def _marks_of_tables(column: NDArray[Any]) -> list[str]:
-    """Return the texts that mean no label in a table, and warn of them."""
+def _is_na(label: Any) -> bool:
+    return isinstance(label, str) and label.strip().casefold() == "na"
+
+
+def _marks_of_tables(column: NDArray[Any], no_label: Hashable) -> list[str]:
+    """Return the texts that mean no label in a table; `UsageError` for one that may be a class."""
     texts = {label for label in column.tolist() if isinstance(label, str) and not _is_missing(label)}
     marks = sorted(text for text, meant in meanings("label", texts).items() if not meant)
-    if unusual := [text for text in marks if not text.startswith("-1")]:
-        warnings.warn(f"y: read as no label: {', '.join(unusual)}; no_label=None keeps them", stacklevel=2)
+    if not _is_na(no_label) and (doubtful := [text for text in marks if _is_na(text)]):
+        raise UsageError(
+            f"y: {doubtful[0]!r} may be a class or no label; say which with no_label=None or "
+            f"no_label={doubtful[0]!r}"
+        )
     return marks
 
 

@@ -14,7 +14,7 @@ from stopgrad._utils.files import JsonObject
 from stopgrad._utils.progress import warn
 from stopgrad._utils.yaml_files import parse_yaml
 from stopgrad.report import adapted, diagnosed, sections
-from stopgrad.report.answer import method_name
+from stopgrad.report.answer import finite, method_name
 from stopgrad.report.data import what_was_read
 from stopgrad.report.figures import curves, embedding, spectra
 from stopgrad.report.figures.eigenvalues import Eigenvalues, draw_eigenvalues
@@ -93,10 +93,10 @@ def parts(run: Run, eigenvalues: str, drawn_map: str, has_charts: bool = True) -
             section("evidence", "Why this verdict", _reasons(run, has_charts) + sections.final_measures(run)),
             section("charts", "Training", f'<div class="charts">{charts}</div>'),
         )
-    both = run.neighbours
+    both, scored = run.neighbours, finite(run.summary.get("knn"))
     nearest = sections.neighbour_grid(run.evaluation) if both is None else sections.side_by_side(both)
     return sections.header(run) + sections.skipped(run), (
-        section("key-figures", "Accuracy", sections.key_figures(run)),
+        section("key-figures", "Accuracy", sections.key_figures(run) + sections.published(run) * scored),
         *([section("read", "What was read", read)] if (read := what_was_read(run)) else []),
         *own,
         *sheet(run),

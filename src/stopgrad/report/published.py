@@ -6,21 +6,25 @@ from stopgrad._utils.files import JsonObject
 from stopgrad.stored.run import Run
 
 Outcome = Literal["better", "worse", "open"]
+ENOUGH = 100
+"""A comparison on fewer test images is not on the first screen, if the encoder was scored on more."""
 
 
 class Comparison(NamedTuple):
     """What the report and the command line show.
 
     Attributes:
-        outcome: for the run's encoder, by the 95 % interval; None without labels.
+        outcome: for the run's encoder, by the 95 % interval; None without labels, or if it is not ``leading``.
         says: on which images the two were compared, and the difference.
         rows: for each of the two its name, score, image size and speed, under the headings ``head``.
+        leading: whether the difference is stated on the first screen.
     """
 
     outcome: Outcome | None
     says: str
     head: tuple[str, ...]
     rows: list[tuple[str, ...]]
+    leading: bool = True
 
 
 def comparison(run: Run) -> Comparison | None:
@@ -42,15 +46,17 @@ def comparison(run: Run) -> Comparison | None:
     if labelled and found["train_images"] < found.get("train_images_of", 0):
         says += " With all training images, the difference may be much smaller."
     if "balanced" in found["result"]:
-        ours, theirs = (100 * found[name]["balanced"] for name in ("result", "frozen"))
-        says += f" The balanced accuracy is {ours:.1f} %, and {theirs:.1f} % for the frozen network."
+        lead = 100 * (found["result"]["balanced"] - found["frozen"]["balanced"])
+        says += f" In balanced accuracy, the difference is {lead:+.1f} points."
     rows: list[tuple[str, ...]] = [
         (name, f"{scale * one['score']:.1f} {unit}", str(one["size"]), f"{one['images_per_second']:,.1f}")
         for name, one in (("this encoder", found["result"]), ("frozen network", found["frozen"]))
     ]
     outcome: Outcome = "better" if low > 0 else "worse" if high < 0 else "open"
     head = ("network", "kNN accuracy" if labelled else "quality", "pixels", "images / s")
-    return Comparison(outcome if labelled else None, says, head, rows)
+    scored = (run.summary.get("adapted") or run.summary).get("test_images") or 0
+    leading = not labelled or found["test_images"] >= min(ENOUGH, scored)
+    return Comparison(outcome if labelled and leading else None, says, head, rows, leading)
 
 
 def _of_speeds(found: JsonObject) -> Comparison:

@@ -56,10 +56,18 @@ def header(run: Run) -> str:
     return (
         f'<p class="note about">{what}</p>'
         f'<h1><span class="badge {said.tone}">{escape(said.verdict)}</span> {escape(said.headline)}</h1>'
-        f'<div class="first"><div>{_paragraph(said.why)}{_paragraph(said.learned)}{published(run)}'
+        f'<div class="first"><div>{_paragraph(said.why)}{_paragraph(said.learned)}{_difference(run)}'
         f"{'' if run.adapted else _accuracies(run)}{_first_neighbours(run)}</div>"
         f"<div><h2>What now?</h2>{''.join(map(_step, steps))}</div></div>"
     )
+
+
+def _difference(run: Run) -> str:
+    """Return the difference from the frozen network. The scores of that sample stand further down."""
+    compared = comparison(run)
+    if compared is None or not compared.leading:
+        return ""
+    return _paragraph(compared.says) if finite(run.summary.get("knn")) else published(run)
 
 
 def published(run: Run) -> str:

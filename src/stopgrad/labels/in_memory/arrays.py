@@ -14,7 +14,15 @@ import numpy as np
 from numpy.typing import ArrayLike
 
 from stopgrad._utils.files import write_text
-from stopgrad._utils.order import counts_rows, has_index, matched, shares_index, warn_of_index, warn_of_order
+from stopgrad._utils.order import (
+    ambiguous_index,
+    counts_rows,
+    has_index,
+    matched,
+    shares_index,
+    shuffles_rows,
+    warn_of_order,
+)
 from stopgrad.data.decoding.decode import SUFFIXES, suffix_of
 from stopgrad.data.files.blobs import Texts
 from stopgrad.data.files.caches.space import tables_folder
@@ -136,7 +144,9 @@ def by_position(what: str, given: Any, images: Any, ids: Sequence[str], root: Pl
     else:
         values = _cells(what, given)
         if len(values) == len(ids) and has_index(given) and not counts_rows(given.index):
-            warn_of_index(what)
+            may_name_files = root is not None and set(given.index) == set(range(1, len(ids) + 1))
+            if has_index(images) or shuffles_rows(given.index) or may_name_files:
+                raise ambiguous_index(what)
         elif len(values) == len(ids) and images is None and root is not None and not is_region(ids[0]):
             warn_of_order(what, ids, numbers=True)
     if len(values) != len(ids):

@@ -145,7 +145,8 @@ def separator_of(text: str) -> str:
     import clevercsv
 
     dialect = clevercsv.Sniffer().sniff(sample, ",;\t|")
-    return (dialect and dialect.delimiter) or " "
+    in_every_line = (sign for sign in "\t;|" if lines and all(sign in line for line in lines))
+    return (dialect and dialect.delimiter) or next(in_every_line, " ")
 
 
 def lines_of(text: str, separator: str) -> Iterator[Row]:
