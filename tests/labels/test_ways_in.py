@@ -434,7 +434,8 @@ def test_the_classifier_knows_the_marks_of_tables():
     labels = [*TRUTH[:21], *["unlabeled", "NA", "-1.0"] * 13]
     with pytest.raises(UsageError, match="'NA' may be a class or no label"):
         sg.Classifier().fit(VECTORS, labels)
-    assert sg.Classifier(no_label="NA").fit(VECTORS, labels).classes_.tolist() == list("abc")
+    with pytest.warns(UserWarning, match="no label: NA, unlabeled"):
+        assert sg.Classifier(no_label="NA").fit(VECTORS, labels).classes_.tolist() == list("abc")
     assert len(sg.Classifier(no_label=None).fit(VECTORS, labels).classes_) == 6
 
 

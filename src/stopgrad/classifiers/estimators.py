@@ -427,7 +427,7 @@ def _is_na(label: Any) -> bool:
 
 
 def _marks_of_tables(column: NDArray[Any], no_label: Hashable) -> list[str]:
-    """Return the texts that mean no label in a table; `UsageError` for one that may be a class."""
+    """Return the texts that mean no label in a table, and name them. One that may be a class is an error."""
     texts = {label for label in column.tolist() if isinstance(label, str) and not _is_missing(label)}
     marks = sorted(text for text, meant in meanings("label", texts).items() if not meant)
     if not _is_na(no_label) and (doubtful := [text for text in marks if _is_na(text)]):
@@ -435,6 +435,8 @@ def _marks_of_tables(column: NDArray[Any], no_label: Hashable) -> list[str]:
             f"y: {doubtful[0]!r} may be a class or no label; say which with no_label=None or "
             f"no_label={doubtful[0]!r}"
         )
+    if unusual := [text for text in marks if not text.startswith("-1")]:
+        warnings.warn(f"y: read as no label: {', '.join(unusual)}; no_label=None keeps them", stacklevel=2)
     return marks
 
 
