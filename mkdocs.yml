@@ -139,7 +139,6 @@ nav:
       - measurements/one_core.md
       - measurements/gpu.md
       - measurements/accuracy.md
-      - measurements/defaults.md
       - measurements/pretrained.md
       - measurements/diagnosis.md
       - measurements/forecasts.md

@@ -25,7 +25,7 @@ import stopgrad as sg
 from benchmarks.harness import ROOT, load, options, save
 from stopgrad._utils.files import write_text
 
-PAGE = ROOT / "docs/measurements/defaults.md"
+PAGE = ROOT / "benchmarks/results/photographs.md"
 START = "<!-- benchmarks/accuracy/photographs.py --write writes from here -->"
 COLUMNS = {"cifar": "CIFAR-10", "imagenette": "Imagenette"}
 ADAMW = {"optimizer": {"name": "adamw"}, "lr": 0.002}
@@ -199,7 +199,7 @@ def figures(summary: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def page(results: Mapping[str, dict[str, Any]]) -> str:
-    """docs/measurements/defaults.md: the words that stand there, and the tables of what has been run."""
+    """results/photographs.md: the words that stand there, and the tables of what has been run."""
     before = PAGE.read_text(encoding="utf-8").partition(START)[0]
     return f"{before}{START}\n\n" + "\n".join(filter(None, (_drawn(table, results) for table in TABLES)))
 

@@ -52,7 +52,7 @@ from stopgrad.training.session import Session
 
 NAME = "whole_run"
 METHODS = ("byol", "simsiam")
-PICTURE = ROOT / "docs/img/methods.svg"
+PICTURE = ROOT / "benchmarks/results/whole_run.svg"
 TURNS, STEPS_OF_A_TURN = 5, 10
 
 

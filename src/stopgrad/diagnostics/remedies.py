@@ -151,7 +151,7 @@ STRONGER = Fix(
 OTHER_METHOD = Fix(
     "start a new run with --method patches or --method isoloss",
     "without a GPU, encoders learned most with these methods",
-    "docs/measurements/defaults.md",
+    "docs/measurements/one_core.md",
 )
 LONGER = Fix("train for twice as many epochs", "an encoder can become worse at first, and better later")
 _SETTLE = Fix(LONGER.change, "the statistics of batch normalisation catch up with the weights")

@@ -7,7 +7,7 @@ from stopgrad.stored.run import Run
 
 Outcome = Literal["better", "worse", "open"]
 ENOUGH = 100
-"""A comparison on fewer images is not on the first screen, if the encoder was scored on more."""
+"""Test images below which a comparison is not on the first screen, if the encoder was scored on more."""
 
 
 class Comparison(NamedTuple):
