@@ -4,7 +4,6 @@ import multiprocessing
 import re
 import shlex
 import time
-from functools import partial
 from pathlib import Path
 
 import pytest
@@ -13,7 +12,6 @@ import torchvision
 from PIL import Image
 from starlette.testclient import TestClient
 
-from stopgrad.config.auto import photographs
 from stopgrad.explorer import serve
 from stopgrad.label_page.background import Background
 from stopgrad.training import trainer
@@ -39,11 +37,6 @@ def follow(page, stopgrad):
         assert ended.status == 0, f"{page.name}: {line}: {ended.err}"
 
 
-def shortened(few, *given, epochs=None, **chosen):
-    """The recipe for photographs with ``few`` epochs, where the command does not say how many."""
-    return photographs(*given, epochs=epochs or few, **chosen)
-
-
 def label_a_few(app, *_):
     """Stand in for the person at the page; tests/browser uses the page itself."""
     page = TestClient(app, base_url="http://127.0.0.1/api/label")
@@ -64,7 +57,7 @@ def photos(draw, tmp_path, monkeypatch, quick_probes):
         photo.parent.mkdir(parents=True, exist_ok=True)
         Image.fromarray(draw(40 + i % 5, 56, i)).save(photo)
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("stopgrad.config.auto.photographs", partial(shortened, 5))
+    monkeypatch.setattr("stopgrad.config.rules.MOST_EPOCHS", 5)
     monkeypatch.setattr("stopgrad.explorer.serve._run", label_a_few)
     # a process of its own would not have these changes
     monkeypatch.setattr(Background, "_in_process", lambda _, title, call, meanwhile: call())
@@ -120,7 +113,7 @@ def test_the_readmes_commands_work_as_they_stand(stopgrad, tmp_path, monkeypatch
     monkeypatch.setattr("stopgrad.adaptation.sources.DEFAULTS", {str(tiny): None})
     monkeypatch.setattr("stopgrad.jobs.labelling._first_look.DEFAULTS", {str(tiny): None})
     monkeypatch.setattr("stopgrad.data.loaders.own_processors", lambda: 1)  # each worker imports torch anew
-    monkeypatch.setattr("stopgrad.config.auto.photographs", partial(shortened, 1))
+    monkeypatch.setattr("stopgrad.config.rules.MOST_EPOCHS", 1)
     batch_quickly(monkeypatch)
     narrow_encoders(monkeypatch)
     follow(ROOT / "README.md", stopgrad)

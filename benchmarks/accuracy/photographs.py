@@ -10,7 +10,7 @@ not run again, so that the command may be stopped and given again. About an hour
 
 FILE holds the weights of EfficientNet-Lite0 as timm saves them. Rows that need it are left out without it.
 
-The defaults of `stopgrad.config.auto.photographs` follow these tables.
+The defaults of the recipe ``photographs`` follow these tables.
 """
 
 import json

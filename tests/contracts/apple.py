@@ -15,7 +15,6 @@ import pytest
 import torch
 
 from stopgrad import cli
-from stopgrad.config.auto import photographs
 from stopgrad.explorer import serve
 
 
@@ -28,7 +27,7 @@ def label_a_few(*_):
 SHORT = {
     "explorer.serve._run": label_a_few,
     "explorer.serve._listening": lambda _, real=serve._listening: real(0),
-    "config.auto.photographs": lambda *given, epochs=None, **more: photographs(*given, epochs=1, **more),
+    "config.rules.MOST_EPOCHS": 1,
     "training.trainer.TRIED": 2,
     "evaluation.published.MOST": 8,
     "adaptation.plan.MOST_VIEWS": 1,

@@ -6,6 +6,7 @@ import pytest
 import torch
 
 from stopgrad.config import auto
+from stopgrad.config.recipes import DEEPER
 from stopgrad.config.resolve import resolve
 from stopgrad.data.arrangement import Arrangement
 from stopgrad.data.batches import Batch
@@ -22,7 +23,7 @@ from ..test_examples import load
 from .replay import WAITING, Tape, tape_for_graph
 from .test_one_core import settings_on
 
-NARROW, WIDE = auto.DEEPER
+NARROW, WIDE = DEEPER
 FEW = (32, 16, 16, 32)
 
 

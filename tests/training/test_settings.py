@@ -42,7 +42,7 @@ def test_sentence_is_the_catalogues_up_to_the_recipe(method):
 
 
 def test_every_recipe_serves_every_method():
-    for recipe in RECIPES:
+    for recipe in RECIPES.keys() - {"photographs", "continue"}:  # tests/config/test_defaults.py has these
         for method in CATALOG:
             settings = resolve({"method": method, "recipe": recipe})
             assert (settings.method, settings.recipe) == (method, recipe)

@@ -36,7 +36,7 @@ def methods(
             "parts": entry.method.model_dump(mode="json"),
             "projector": entry.projector.model_dump(mode="json"),
             "equation": entry.method.explain(),
-            "notes": entry.method.notes(),
+            "notes": [*entry.method.notes(), *_about_light(entry)],
         }
         for entry in chosen
     ]
@@ -58,6 +58,12 @@ def methods(
             *row["notes"],
         ]
         show(row, False, lines)
+
+
+def _about_light(entry: "Entry") -> list[str]:
+    parts = [f"{name}={part.model_dump()['kind']}" for name, part in entry.light.items()]
+    recipes = "one-core, one-gpu and photographs, and the first stages of a ResNet,"
+    return [f"The recipes {recipes} train its light form, with {' and '.join(parts)}."] if parts else []
 
 
 def _entry(name: str) -> "Entry":

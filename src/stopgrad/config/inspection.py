@@ -9,11 +9,12 @@ import torch
 from torch import nn
 
 from stopgrad._utils.paths import names_checked
-from stopgrad.config.auto import CONTINUE, SOLVABLE
+from stopgrad.config.auto import SOLVABLE
 from stopgrad.config.facts import Facts, Weights
 from stopgrad.config.flags import Device
 from stopgrad.config.layers import Request, layered, open_teacher, section, settings_from
 from stopgrad.config.machine import inspect_machine, resolve_device
+from stopgrad.config.recipes import CONTINUE
 from stopgrad.config.runs import of_run
 from stopgrad.data.arrangement import SIDE, Arrangement
 from stopgrad.data.batches import evaluation_batches

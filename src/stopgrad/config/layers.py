@@ -1,6 +1,6 @@
 """Complete the user's settings with defaults, layer by layer. Nothing here reads a file or a device."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -8,8 +8,22 @@ from stopgrad._utils.frozen import named
 from stopgrad.config import auto
 from stopgrad.config.facts import Facts
 from stopgrad.config.messages import shortened
-from stopgrad.config.parse import merge
-from stopgrad.config.recipes import AS_PUBLISHED, OF_DATA, RECIPES, STL, recipe_on
+from stopgrad.config.parse import leaves, merge, nested
+from stopgrad.config.recipes import (
+    AS_PUBLISHED,
+    CONTINUE,
+    FOR_FIRST_STAGES,
+    MADE_FOR,
+    NO_SETTINGS,
+    OF_DATA,
+    ONE_CORE,
+    ONE_GPU,
+    PHOTOGRAPHS,
+    RECIPES,
+    SPEED_RUNS,
+    recipe_on,
+)
+from stopgrad.config.rules import CONDITIONS, RULES, Situation
 from stopgrad.config.schema import RunSettings, validate
 from stopgrad.data.augment.geometry import MIDDLE
 from stopgrad.data.invariances import ignoring, read_ignored
@@ -18,13 +32,16 @@ from stopgrad.methods.catalog import CATALOG, entry_of, is_own
 from stopgrad.methods.method import Supervised
 from stopgrad.methods.target import Teacher
 from stopgrad.networks import stages
-from stopgrad.networks.convnets import WIDTHS
-from stopgrad.networks.encoders import CIFAR_STEMS, SMALL
+from stopgrad.networks.encoders import CIFAR_STEMS
 from stopgrad.networks.patches import PATCHES
 
 KINDS = ("target", "predictor")
 """Settings for which a recipe has the defaults of each kind."""
+SIZES = ("view_size", "epochs", "batch_size")
+STAND_IN, YOU = "stl10", "you"
 Nested = Mapping[str, Any]
+Layer = tuple[str, Nested]
+"""Where some settings come from, in words, and these settings."""
 
 
 @dataclass(frozen=True)
@@ -80,24 +97,31 @@ class Request:
             recipe = AS_PUBLISHED.get(recipe, recipe)
         request = cls(changes, facts, given, method, recipe)
         if request._learns_alone():
-            usual = auto.ONE_GPU if facts.machine.device == "cuda" else auto.ONE_CORE
-            recipe = auto.MADE_FOR.get(_name(given) or "", usual)
+            usual = ONE_GPU if facts.machine.device == "cuda" else ONE_CORE
+            recipe = MADE_FOR.get(_name(given) or "", usual)
             return replace(request, given={**given, "recipe": recipe}, recipe=recipe)
         return request
 
     @property
     def may_learn_alone(self) -> bool:
-        """Whether one of `auto.SPEED_RUNS` may be the default: the user has chosen no part of another."""
+        """Whether one of `SPEED_RUNS` may be the default: the user has chosen no part of another."""
         given, encoder = self.given, section(self.given, "encoder")
-        is_open = given.get("recipe", "auto") == "auto" and not given.keys() & {"teacher", *KINDS}
-        allowed = {"resize", "name"} if _name(given) in auto.MADE_FOR else {"resize"}
-        is_new = self.recipe == auto.PHOTOGRAPHS and encoder.keys() <= allowed
-        return is_open and is_new and self.method in auto.LEARN_ALONE
+        is_open = given.get("recipe", "auto") == "auto" and not self._has_chosen_parts
+        allowed = {"resize", "name"} if _name(given) in MADE_FOR else {"resize"}
+        is_new = self.recipe == PHOTOGRAPHS and encoder.keys() <= allowed
+        return is_open and is_new and (self.method in auto.LEARN_ALONE or is_own(self.method))
+
+    @property
+    def _has_chosen_parts(self) -> bool:
+        """Whether the user has chosen a teacher, or changed a part. Their own method names all its parts."""
+        if is_own(self.method):
+            return self.given.get("teacher") is not None or _kind(self.given, {}, "target") == "teacher"
+        return bool(self.given.keys() & {"teacher", *KINDS})
 
     def _learns_alone(self) -> bool:
         if not self.may_learn_alone or (found := self.facts.images) is None:
             return False
-        if _name(self.given) in auto.MADE_FOR:
+        if _name(self.given) in MADE_FOR:
             return True
         checked = layered(replace(self, facts=replace(self.facts, images=None)))
         chosen = {key: getattr(checked, key) for key in ("epochs", "view_size") if key in self.given}
@@ -108,24 +132,24 @@ class Request:
         """Whether a default depends on the images. None does in the `config.yaml` of a run."""
         # as in the table of methods, whose stored trials are found without their images
         is_set_up = {"epochs", "views", "view_size"} <= self.given.keys() and self.given.get("work") == 0
-        follows_them = self.recipe in auto.SPEED_RUNS and not is_set_up
-        return (follows_them or self.recipe not in RECIPES) and not _complete(self.given)
+        follows_them = "rules" in RECIPES[self.recipe] and not (is_set_up and self.recipe in SPEED_RUNS)
+        return follows_them and not _complete(self.given)
 
     @property
     def may_solve(self) -> bool:
         """Whether closed forms may be added to the recipe. One that the user has named stays as it is."""
         left_open = self.changes.get("recipe", "auto") == "auto"
-        return left_open and (self.recipe, self.method) == (auto.PHOTOGRAPHS, "isoloss")
+        return left_open and (self.recipe, self.method) == (PHOTOGRAPHS, "isoloss")
 
     @property
     def is_cut(self) -> bool:
         """Whether the encoder is the first stages of a trained network."""
-        return self.recipe == auto.CONTINUE and stages.stages_of(_name(self.given)) is not None
+        return self.recipe == CONTINUE and stages.stages_of(_name(self.given)) is not None
 
     @property
     def needs_arrangement(self) -> bool:
         """Whether a default depends on how the images are arranged."""
-        is_alone = self.may_learn_alone or self.recipe in auto.SPEED_RUNS
+        is_alone = self.may_learn_alone or self.recipe in SPEED_RUNS
         return self.may_solve or self.is_cut or is_alone or _may_cut(self.changes, self.facts)
 
     @property
@@ -170,11 +194,10 @@ def settings_from(changes: Nested, facts: Facts) -> RunSettings:
 
 
 def layered(request: Request) -> RunSettings:
-    """Return the settings of all `LAYERS`, with the defaults of the fields for what they leave open."""
-    recipe = _recipe(request)
+    """Return the settings of all `layers_of`, with the defaults of the fields for what they leave open."""
     merged: Nested = {}
-    for layer in LAYERS:
-        merged = merge(merged, layer(request, recipe, merged))
+    for _, layer in layers_of(request):
+        merged = merge(merged, layer)
     settings = validate(merged)
     encoder = settings.encoder
     if encoder.last_layer == "solved" and stages.stages_of(encoder.name) not in (None, stages.STAGES):
@@ -182,56 +205,102 @@ def layered(request: Request) -> RunSettings:
     return settings
 
 
-def _of_catalogue(request: Request, recipe: Nested, below: Nested) -> Nested:
-    entry = entry_of(request.method)
+def layers_of(request: Request) -> list[Layer]:
+    """Return where the values come from. Later layers override earlier ones."""
+    entry, given = entry_of(request.method), request.given
     parts = {} if isinstance(entry.method, Supervised) or is_own(entry.name) else entry.method.model_dump()
-    return {"method": request.method, **parts, "projector": entry.projector.model_dump()}
+    kinds = {axis: _kind(given, parts, axis) for axis in KINDS}
+    layers: list[Layer] = [
+        ("the rule 'usual method'", {"method": request.method}),
+        (f"the method {request.method}", {**parts, "projector": entry.projector.model_dump()}),
+    ]
+    recipe: Nested = {}
+    for origin, table in _tables(request, kinds["target"]):
+        recipe = merge(recipe, table)
+        layers.append((origin, _settings_in(table, kinds)))
+    if recipe.get("light"):
+        light = {name: part.model_dump(include={"kind"}) for name, part in entry.light.items()}
+        layers.append((f"the method {request.method}, in its light form", light))
+    usual, epochs = recipe["schedule"]["warmup_epochs"], _positive(given.get("epochs", recipe["epochs"]))
+    if epochs is not None and (shorter := auto.warmup_epochs(usual, epochs)) < usual:
+        layers.append(("the rule 'short warm-up'", {"schedule": {"warmup_epochs": shorter}}))
+    typed, open_to = leaves(merge({}, request.changes)), leaves(merge({}, given))
+    layers.append(("the starting weights", given))
+    for path, value in open_to.items():
+        if path in typed and typed[path] == value:
+            layers.append((YOU, nested(path, value)))
+        elif path == "recipe":
+            layers.append(("the rule 'learning alone'", {path: value}))
+    images = request.facts.images  # their channels and range, where the user has left them open
+    return [*layers, ("the images", {"data": images.decided} if images and images.decided else {})]
 
 
-def _of_recipe(request: Request, recipe: Nested, below: Nested) -> Nested:
-    return {key: value for key, value in recipe.items() if key not in ("methods", *KINDS)}
+def _tables(request: Request, target: str | None) -> Iterator[Layer]:
+    """Yield the recipe, and then what each of its rules changes. All have the form of a recipe."""
+    name, given = request.recipe, request.given
+    origin = f"the recipe {name}" + (" for first stages" if request.is_cut else "")
+    recipe = recipe_on(name, _data(given), section(given, "encoder").get("name"), target)
+    recipe = FOR_FIRST_STAGES if request.is_cut else recipe
+    if name in (PHOTOGRAPHS, CONTINUE) and (request.facts.images is None or not request.needs_images):
+        # their rules need the images, but any recipe serves to check the user's values
+        yield (
+            f"the recipe {STAND_IN}",
+            {**RECIPES[STAND_IN], "light": request.needs_images and "light" in recipe},
+        )
+        return
+    yield origin, (own := _for_method(recipe, request.method))
+    if "rules" not in recipe:
+        return
+    run = _situation(request)
+    sizes = {key: value for key, value in run.chosen.items() if key != "views"}
+    for step in recipe["rules"]:
+        if isinstance(step, str):
+            said, table = f"the rule '{step}'", RULES[step](run, merge(own, sizes))
+        elif all(CONDITIONS[condition](run) for condition in step[0].split(" and ")):
+            said, table = f"{origin}, with {step[0]}", step[1]
+        else:
+            continue
+        yield said, (table := _for_method(table, request.method))
+        own = merge(own, table)
 
 
-def _of_recipe_for_kinds(request: Request, recipe: Nested, below: Nested) -> Nested:
-    kinds = {axis: _kind(request.given, below, axis) for axis in KINDS if axis in recipe}
-    return {
-        axis: {"kind": kind, **recipe[axis][kind]} for axis, kind in kinds.items() if kind in recipe[axis]
-    }
+def _for_method(table: Nested, method: str) -> dict[str, Any]:
+    return merge(table, table.get("methods", {}).get(method, {}))
 
 
-def _of_recipe_for_method(request: Request, recipe: Nested, below: Nested) -> Nested:
-    own: Nested = recipe.get("methods", {}).get(request.method, {})
-    # the user's teacher replaces that of the recipe
-    return {**own, "teacher": None} if _kind(request.given, {}, "target") == "teacher" else own
+def _settings_in(table: Nested, kinds: Mapping[str, str | None]) -> Nested:
+    """Return the settings in a table of a recipe, for these kinds of target and predictor."""
+    settings = {key: value for key, value in table.items() if key not in (*NO_SETTINGS, *KINDS)}
+    of_kinds = {axis: table[axis][kind] for axis, kind in kinds.items() if kind in table.get(axis, {})}
+    return settings | {axis: {"kind": kinds[axis], **options} for axis, options in of_kinds.items()}
 
 
-def _of_length(request: Request, recipe: Nested, below: Nested) -> Nested:
-    epochs = _positive(request.given.get("epochs", below["epochs"]))
-    if epochs is None:
-        return {}
-    return {"schedule": {"warmup_epochs": auto.warmup_epochs(below["schedule"]["warmup_epochs"], epochs)}}
-
-
-def _of_weights_and_user(request: Request, recipe: Nested, below: Nested) -> Nested:
-    return request.given
-
-
-def _of_files(request: Request, recipe: Nested, below: Nested) -> Nested:
-    """Return the channels and the range of the images, where the user has left them open."""
-    images = request.facts.images
-    return {"data": images.decided} if images is not None and images.decided else {}
-
-
-LAYERS = (
-    _of_catalogue,
-    _of_recipe,
-    _of_recipe_for_kinds,
-    _of_recipe_for_method,
-    _of_length,
-    _of_weights_and_user,
-    _of_files,
-)
-"""Where values come from. Later layers override earlier ones."""
+def _situation(request: Request) -> Situation:
+    facts, given = request.facts, request.given
+    chosen: dict[str, Any] = {key: size for key in SIZES if (size := _positive(given.get(key)))}
+    chosen |= {"views": given.get("views")} | ({"encoder": {"name": name}} if (name := _name(given)) else {})
+    is_published = facts.start is not None and not facts.start.of_run and request.recipe == CONTINUE
+    may_teach = is_published and request.method in auto.WITH_OWN_TEACHER
+    run = Situation(
+        request.recipe, request.method, _work(given), chosen, _complete(given),
+        arrangement=facts.arrangement,
+        ignores=bool(request.changes.get("ignore")),
+        crop=_crop(request),
+        may_solve=request.may_solve,
+        transformer=bool(facts.transformer),
+        own_teacher=may_teach and given.get("teacher", {}) is not None,
+        target_teaches=_kind(given, {}, "target") == "teacher",
+    )  # fmt: skip
+    if (found := facts.images) is None:
+        return run
+    checked = layered(replace(request, facts=replace(facts, images=None)))
+    return replace(
+        run,
+        chosen=chosen | {key: getattr(checked, key) for key in (*SIZES, "stop_when_flat") if key in given},
+        images=min(found.images, checked.data.limit or found.images),
+        side=auto.side_of(found),
+        channels=checked.data.but(**found.decided).count,
+    )
 
 
 def open_teacher(settings: RunSettings, request: Request) -> Teacher | None:
@@ -250,56 +319,6 @@ def section(changes: Nested, name: str) -> Nested:
     """Return the settings below a name; none if its value is not a mapping, which validation reports."""
     found = changes.get(name)
     return found if isinstance(found, Mapping) else {}
-
-
-def _recipe(request: Request) -> Nested:
-    facts, given = request.facts, request.given
-    if request.recipe in RECIPES:
-        target = _kind(given, _of_catalogue(request, {}, {}), "target")
-        recipe = recipe_on(request.recipe, _data(given), section(given, "encoder").get("name"), target)
-        return merge(recipe, _of_speed_run(request)) if request.recipe in auto.SPEED_RUNS else recipe
-    if facts.images is None or not request.needs_images:
-        # any recipe serves to check the user's values, if its parts are of the same kinds
-        new = request.needs_images and (request.recipe == auto.PHOTOGRAPHS or request.is_cut)
-        return merge(STL, {"methods": {"isoloss": {"target": {"kind": "same"}}}}) if new else STL
-    checked = layered(replace(request, facts=replace(facts, images=None)))
-    sizes = ("view_size", "epochs", "batch_size", "stop_when_flat")
-    chosen: dict[str, Any] = {key: getattr(checked, key) for key in sizes if key in given}
-    if "name" in section(given, "encoder"):
-        chosen["encoder"] = checked.encoder.name
-    if request.recipe == auto.CONTINUE:
-        published = facts.start is not None and not facts.start.of_run
-        chosen |= {"started": True, "own_teacher": published and given.get("teacher", {}) is not None}
-        chosen["transformer"] = bool(facts.transformer)
-    count = min(facts.images.images, checked.data.limit or facts.images.images)
-    found, ignores = replace(facts.images, images=count), bool(request.changes.get("ignore"))
-    channels = checked.data.but(**facts.images.decided).count
-    if request.is_cut:
-        sizes_chosen = {key: chosen[key] for key in sizes if key in chosen}
-        kept, crop = stages.stages_of(checked.encoder.name) or stages.STAGES, _crop(request)
-        return auto.first_stages(
-            found, _work(given), facts.arrangement, ignores, kept, crop, channels, **sizes_chosen
-        )
-    if request.may_solve and (seen := facts.arrangement) is not None:
-        chosen |= {"arrangement": seen, "ignores": ignores, "channels": channels}
-    return auto.photographs(found, _work(given), **chosen)
-
-
-def _of_speed_run(request: Request) -> Nested:
-    given, found = request.given, request.facts.images
-    if found is not None and (limit := _positive(section(given, "data").get("limit"))):
-        found = replace(found, images=min(found.images, limit))
-    size = _positive(given.get("view_size"))
-    own = auto.speed_run(
-        request.recipe, found, _work(given), request.facts.arrangement, bool(request.changes.get("ignore")),
-        _crop(request), size, _positive(given.get("epochs")), _name(given), given.get("views"),
-    )  # fmt: skip
-    # the recipe's image size would blur larger views, and a run's config.yaml leaves out a size that is null
-    if found is None and (_complete(given) or (size or 0) > RECIPES[request.recipe]["view_size"]):
-        own["data"] = {"image_size": None}
-    if _name(given) not in (None, *WIDTHS, *SMALL):  # it has no layer to solve
-        return merge(own, {"encoder": {"last_layer": "trained"}})
-    return own
 
 
 def _positive(given: object) -> int | None:

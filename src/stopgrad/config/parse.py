@@ -1,5 +1,6 @@
 """Read settings from files and from `--set`, and merge them, as nested dictionaries."""
 
+import json
 import os
 from collections.abc import Mapping
 from pathlib import Path
@@ -90,6 +91,16 @@ def leaves(settings: Mapping[str, Any], above: str = "") -> dict[str, Any]:
     for key, value in settings.items():
         found |= leaves(value, f"{above}{key}.") if isinstance(value, Mapping) else {f"{above}{key}": value}
     return found
+
+
+def text_of(value: Any) -> str:
+    """Return the value of a setting as one would type it.
+
+    >>> [text_of(value) for value in (0.5, 1e-4, None, True, "mild", (64, 64))]
+    ['0.5', '0.0001', 'null', 'true', 'mild', '[64,64]']
+    """
+    name = getattr(value, "__name__", value)  # of a user's class or function
+    return name if isinstance(name, str) else json.dumps(value, separators=(",", ":"), default=str)
 
 
 def _as_meant(settings: dict[str, Any]) -> dict[str, Any]:

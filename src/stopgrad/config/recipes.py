@@ -1,10 +1,18 @@
 """Recipes: default settings of a run for a data set, or as a method was published.
 
-A recipe is a nested dictionary with the structure of `RunSettings`. For target and predictor, it holds the
-defaults of each kind under the name of the kind. ``methods`` holds additional settings of single methods, and
-``datasets`` those of single data sets, and ``without_ema`` those for a target of the kind ``same``.
+A recipe is a table with the structure of `RunSettings`. For target and predictor, it holds the defaults of
+each kind under the name of the kind. It never chooses a kind: that is the catalogue's. It may also have:
+
+- ``methods`` and ``datasets``: further settings of single methods and data sets.
+- ``without_ema``: those for a target of the kind ``same``.
+- ``light``: true if it is made for speed. A method that has a light form in the catalogue is trained in it.
+- ``rules``: what fits it to a user's images, in order. Each is the name of one of `rules.RULES`, or a pair of
+  `rules.CONDITIONS` and the table that applies if they hold.
+- ``length``, for the rule of that name: how many ``images`` a run sees, in at least ``fewest_epochs``, and
+  how many ``warmups`` and ``evaluations`` would fill it.
+- ``details``: true if a teacher needs larger images than the encoder.
+
 ``recipe: paper`` selects the recipe of the method's paper, in the version of `AS_PUBLISHED` if there is one.
-`stopgrad.config.auto.photographs` makes one for users' own images.
 
 The papers multiply the learning rate by batch / 256. The recipes hold the product, because
 `OptimizerSettings.lr` is never scaled. SGD on a loss that is c times ours is SGD on ours with c times the
@@ -14,10 +22,23 @@ Stored trials refer to recipes by name, so a corrected recipe gets a new name.
 """
 
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, NamedTuple
 
 from stopgrad.config.parse import merge
 from stopgrad.networks.encoders import RESNETS
+
+PHOTOGRAPHS, CONTINUE, ONE_CORE, ONE_GPU = "photographs", "continue", "one-core", "one-gpu"
+SPEED_RUNS = (ONE_CORE, ONE_GPU)
+"""The recipes in which a method learns alone from random weights."""
+NO_SETTINGS = ("methods", "light", "rules", "length", "details")
+
+
+class Effort(NamedTuple):
+    """The ``work`` of a run, and the ``images`` that it sees. An image counts once per epoch."""
+
+    work: float
+    images: int
+
 
 # Learning rate chosen on the validation images for BYOL and SimSiam; the others were not tuned.
 DIGITS: dict[str, Any] = {
@@ -75,8 +96,8 @@ STL: dict[str, Any] = {
 TINY_IMAGENET: dict[str, Any] = {**CIFAR, "views": "simclr-96", "view_size": 64}
 
 # For one CPU core, where the method alone must do the learning. Chosen on training images of CIFAR-10, see
-# docs/measurements/one_core.md. `stopgrad.config.auto.speed_run` adds what depends on the length of a run.
-ONE_CORE: dict[str, Any] = {
+# docs/measurements/one_core.md.
+FOR_ONE_CORE: dict[str, Any] = {
     "data": {"image_size": 32},
     "views": "moderate",
     "view_size": 32,
@@ -98,14 +119,23 @@ ONE_CORE: dict[str, Any] = {
     "epochs": 3,
     "batch_size": 64,
     "evaluation": {"raw": False, "calibrated": True},
-    "methods": {
-        "isoloss": {"target": {"kind": "same"}},  # it needs no second network
-        "sigreg": {"distance": {"weight": 0.015}},
-    },
+    "methods": {"sigreg": {"distance": {"weight": 0.015}}},
+    "light": True,
+    "length": {"images": 300_000, "fewest_epochs": 1, "warmups": 32, "evaluations": 10},
+    "rules": (
+        "convnet", "small views", "middle", "length",
+        ("known images", {"evaluation": {"images": 512, "labelled": 10_000}}),
+    ),
+}  # fmt: skip
+WIDER = {
+    "convnet-64": Effort(0.0, 0),
+    "convnet-128": Effort(0.02, 50_000),
+    "convnet-256": Effort(0.3, 400_000),
 }
+"""Its networks, and the run from which each is used. One core has a work of 0.003 a minute."""
 
 # The same, scaled up for one GPU. The trials of benchmarks/gpu/speedrun.py vary its values.
-ONE_GPU = merge(ONE_CORE, {
+FOR_ONE_GPU = merge(FOR_ONE_CORE, {
     "view_passes": "joint",
     "encoder": {"name": "convnet-128x3"},
     "projector": {"hidden": (1024,), "out": 128},
@@ -113,6 +143,74 @@ ONE_GPU = merge(ONE_CORE, {
     "epochs": 100,
     "batch_size": 256,
     "methods": {"supervised": {"view_passes": "separate"}},
+    "length": {"images": 4_000_000, "evaluations": 4},
+    "rules": ("convnet", "small views", "middle", "length", "batch size"),
+})  # fmt: skip
+DEEPER = {"convnet-128x3": Effort(0.0, 0), "convnet-256x3": Effort(8.0, 4_000_000)}
+NETWORKS = {ONE_CORE: WIDER, ONE_GPU: DEEPER}
+MADE_FOR = {name: recipe for recipe, own in NETWORKS.items() for name in own}
+"""Network -> its recipe."""
+
+# What the next three share. Sizes are upper limits, which the rules lower for small folders and images.
+# benchmarks/accuracy/photographs.py has the trials that chose their values.
+_OWN_IMAGES: dict[str, Any] = {
+    "view_size": 64,
+    "batch_size": 128,
+    "projector": {"hidden": (512,), "out": 128},
+    "predictor": {"mlp": {"hidden": 512}},
+    "evaluation": {"images": 1024, "labelled": 10_000, "calibrated": True},
+    "length": {"images": 300_000, "fewest_epochs": 5, "warmups": 10, "evaluations": 4},
+}
+_LARGER = ("ample work", {"view_size": 96, "batch_size": 256, "evaluation": {"images": 1024}})
+_WATCHED = ("an early stop", {"length": {"evaluations": 10}, "evaluation": {"images": 1024}})
+_MILD = {"views": "mild"}
+
+# From random weights, where a method would not learn enough alone.
+FOR_PHOTOGRAPHS = merge(_OWN_IMAGES, {
+    "optimizer": {"name": "muon", "lr": 1.2e-2, "momentum": 0.95, "weight_decay": 0.05},
+    "evaluation": {"images": 512},
+    "methods": {"isoloss": _MILD, "patches": _MILD, "distil": {**_MILD, "details": True}},
+    "light": True,
+    "rules": (
+        _LARGER, _WATCHED,
+        ("ample work", {"length": {"images_per_work": 600_000}}),
+        # a small batch has too few images for the correlation of the projections
+        ("closed forms and little work",
+         {"batch_size": 64, "optimizer": {"lr": 7e-3}, "predictor": {"spectral": {"rho": 0.9}}}),
+        "view size", "batch size", "length", "moving average", "shrinking", "resnet", "patch teacher",
+        "closed forms",
+    ),
+})  # fmt: skip
+
+# From trained weights. They spend ample work on larger images, and not on more epochs.
+FOR_WEIGHTS = merge(_OWN_IMAGES, {
+    "optimizer": {"name": "adamw", "lr": 1e-4, "weight_decay": 0.05},
+    "methods": {"patches": _MILD, "distil": {"projector": {"hidden": ()}}},
+    "rules": (
+        _LARGER, _WATCHED, "view size", "batch size", "length", "moving average", "own teacher",
+        # small batches give more steps in about the same time
+        ("a teacher", {**_MILD, "details": True, "optimizer": {"lr": 1e-3}, "batch_size": 32}),
+        ("a teacher and ample work", {"batch_size": 64}),
+        ("a transformer", {"optimizer": {"lr": 1e-5}}),  # it collapses at the rates of convolutional networks
+        "batch size", "shrinking", "resnet",
+    ),
+})  # fmt: skip
+
+# What `CONTINUE` is for the first stages of a trained ResNet. They learn nearly as a new network does: with
+# Muon at a high rate, in many small steps.
+FOR_FIRST_STAGES = merge(_OWN_IMAGES, {
+    "view_size": 48,
+    "batch_size": 32,
+    "encoder": {"first_layer": "whitened"},
+    "projector": {"out": 64},
+    "predictor": {"spectral": {"rho": 0.9}},
+    "optimizer": {"name": "muon", "lr": 7e-3, "momentum": 0.95, "weight_decay": 0.05},
+    "methods": {"distil": {"projector": {"hidden": ()}}},
+    "light": True,
+    "rules": (
+        ("ample work", {"view_size": 96, "batch_size": 128}), _WATCHED,
+        "batch size", "length", "moving average", "shrinking", "first stages", "middle",
+    ),
 })  # fmt: skip
 
 # What release 0.5 called one-core. Its runs and the stored table of methods name it.
@@ -368,8 +466,10 @@ RECIPES: dict[str, dict[str, Any]] = {
     "cifar": CIFAR,
     "stl10": STL,
     "tiny-imagenet": TINY_IMAGENET,
-    "one-core": ONE_CORE,
-    "one-gpu": ONE_GPU,
+    PHOTOGRAPHS: FOR_PHOTOGRAPHS,
+    CONTINUE: FOR_WEIGHTS,
+    ONE_CORE: FOR_ONE_CORE,
+    ONE_GPU: FOR_ONE_GPU,
     "one-core-0.5": FIRST_ONE_CORE,
     "directpred": DIRECTPRED,
     "directpred-60": DIRECTPRED_60,

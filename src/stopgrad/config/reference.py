@@ -13,12 +13,10 @@ from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 
 from stopgrad.config.adapt import AdaptSettings
-from stopgrad.config.auto import photographs
 from stopgrad.config.layers import KINDS
 from stopgrad.config.messages import models_in, tag_field
 from stopgrad.config.recipes import RECIPES
 from stopgrad.config.schema import OPTIONS, RunSettings
-from stopgrad.data.sources import Survey
 from stopgrad.errors import unknown
 from stopgrad.methods.catalog import CATALOG
 from stopgrad.migrations.settings import OLD_INTERPOLATION, ONLY_FOR_OLD_RUNS
@@ -168,7 +166,8 @@ def _set_by_recipes() -> set[str]:
     """Return the paths of the settings whose defaults depend on the images or the method."""
     found = {f"projector.{name}" for entry in CATALOG.values() for name in entry.projector.model_fields_set}
     found.add("method")
-    for recipe in (*RECIPES.values(), photographs(Survey(1000, 100, 32, 32, None), 0)):
+    found |= {"data.image_size", "encoder.first_layer", "evaluation.every"}  # by their rules
+    for recipe in RECIPES.values():
         found |= {name for name, value in recipe.items() if not isinstance(value, dict)}
         for name, value in recipe.items():
             inner = value.values() if name in KINDS else [value]

@@ -13,7 +13,8 @@ def resolve(changes: Mapping[str, Any], facts: Facts | None = None) -> RunSettin
     """Return complete settings from the few that the user has chosen.
 
     Values come from these sources; later ones override earlier ones: defaults of the fields, the catalogue's
-    parts for the method, the recipe (of the data set, or of the method's paper), defaults for the starting
+    parts for the method, the recipe (of the data set, or of the method's paper) with its rules,
+    defaults for the starting
     weights and for a teacher, ``changes``. If ``changes`` selects another kind of target or predictor, the
     catalogue's settings for that axis are ignored.
 

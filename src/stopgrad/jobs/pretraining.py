@@ -1,7 +1,7 @@
 """`stopgrad pretrain`: train an encoder without labels."""
 
 import warnings
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -15,7 +15,6 @@ from stopgrad.config.layers import section
 from stopgrad.config.own_code import with_own_code
 from stopgrad.config.parse import merge
 from stopgrad.config.resolve import resolve
-from stopgrad.config.schema import RunSettings
 from stopgrad.data.settings import Opened
 from stopgrad.data.sources import (
     listed_once,
@@ -23,11 +22,12 @@ from stopgrad.data.sources import (
 from stopgrad.data.tiles.scan import deadline_of
 from stopgrad.errors import UsageError
 from stopgrad.jobs import new_runs
+from stopgrad.jobs._planning import Resolver
 from stopgrad.jobs.inputs import Data, changes_of, job, with_labels
 from stopgrad.methods.method import Method
 from stopgrad.networks._backbones import doubts_about
 from stopgrad.networks._given import MODULE, name_of, template_of
-from stopgrad.report.notebook import PlanSummary, Summary
+from stopgrad.report.notebook import Summary
 from stopgrad.runs.time_limit import seconds_of
 from stopgrad.starting_weights import check_weights
 from stopgrad.stored.run import RunFolder
@@ -112,7 +112,8 @@ def pretrain(
             none. Jobs that torchrun may restart or that SLURM has requeued always resume.
         preflight: whether to check the model on the first batch before training. A fault stops the run;
             warnings are logged.
-        plan: whether to only return what would be done and how long it would take.
+        plan: whether to only return what would be done, how long it would take, and where each setting
+            comes from.
         quiet: whether to hide the progress.
         settings: any other setting, nested: ``predictor={"eps": 0.2}``. `stopgrad settings` lists them all.
 
@@ -134,7 +135,7 @@ def pretrain(
         for doubt in doubts_about(module):
             warnings.warn(doubt, stacklevel=3)
     data, labels = with_labels(data, labels, quiet), None
-    changes = with_own_code(changes_of({**locals(), "fit": None}, settings))
+    changes = with_own_code(typed := changes_of({**locals(), "fit": None}, settings))
     if str(model).startswith(MODULE):  # no recipe replaces its first layer
         changes = merge({"encoder": {"first_layer": "random", "stem": "auto"}}, changes)
     if fit is not None:
@@ -147,16 +148,10 @@ def pretrain(
             "--time and --epochs: remove one of them, because --time chooses the number of epochs"
         )
     given = given_settings(changes, config, Path(out) if out is not None and resume else None)
+    file = ("the resumed run" if resume else f"--config {config}", given)
     if (images := section(given, "data")).get("tile"):
         opened = images.get("opened", Opened()).but(deadline=deadline_of(seconds, plan))
         given = merge(given, {"data": {"opened": opened}})
-
-    def again(more: Mapping[str, Any]) -> RunSettings:
-        """Return the settings with the changes of a plan. The user's sizes of evaluations stay."""
-        changed = merge(merge(given, more), {"evaluation": section(given, "evaluation")})
-        # with ample work the whole network learns from a teacher, about which there are no facts yet
-        is_outdated = facts.start is not None and facts.arrangement is not None and more.get("work")
-        return resolve(changed, None if is_outdated else facts)
 
     with display(not quiet), listed_once():
         with phase("Looking at the images", kept=False):
@@ -165,12 +160,13 @@ def pretrain(
         if seconds is not None and complete.recipe == "auto":  # the slowest probe would shorten the training
             given = merge({"evaluation": {"raw": False}}, given)
             complete = resolve(given, facts)
+        again = Resolver(given, facts)
         if plan:
             if not (resume and RunFolder(Path(str(out))).config.exists()):  # else the run has their copy
                 check_weights(complete, module)
             if resume and RunFolder(Path(str(out))).checkpoint.exists():  # its epochs are chosen
                 seconds = None
-            return PlanSummary(training.plan(complete, seconds, again, module).to_dict())
+            return again.plan(seconds, module, typed, changes, file)
         folder = RunFolder(
             Path(out)
             if out is not None

@@ -4,9 +4,11 @@ A paper's optimiser, schedule, widths and epochs are its recipe, see `stopgrad.c
 ``stopgrad pretrain --method NAME --recipe paper``.
 """
 
+from collections.abc import Mapping
 from functools import partial
 from typing import NamedTuple
 
+from stopgrad._utils.frozen import Frozen
 from stopgrad._utils.own_names import OWN, is_reference
 from stopgrad.errors import unknown
 from stopgrad.methods.distances import (
@@ -60,7 +62,10 @@ taught = bare.but(target=Teacher(), pairing=both_ways("p1", "t1"))
 
 
 class Entry(NamedTuple):
-    """One method of the catalogue; ``recipe`` is the name of its paper's recipe, "auto" if there is none."""
+    """One method of the catalogue; ``recipe`` is the name of its paper's recipe, "auto" if there is none.
+
+    ``light`` has the parts that replace the method's own in the recipes that are made for speed.
+    """
 
     name: str
     method: Method | Supervised
@@ -70,6 +75,7 @@ class Entry(NamedTuple):
     cite: str
     recipe: str = "auto"
     projector: ProjectorSettings = BYOL_PROJECTOR
+    light: Mapping[str, Frozen] = {}
 
 
 _simsiam = partial(
@@ -122,9 +128,10 @@ CATALOG: dict[str, Entry] = {
         Entry("directcopy", byol.but(predictor=Spectral(exponent=1, eps=0.25)),
               "DirectCopy: the predictor is the correlation of z itself, lifted",
               "section 4", "Wang et al. 2021", "wang2021directcopy", "directpred"),
+        # It needs no second network, which in short runs makes a step slower and the encoder no better.
         _isoloss("isoloss", directpred.but(gradient=StraightThrough()),
                  "IsoLoss: DirectPred whose predictor passes gradients on as the identity",
-                 "section 4, Eq. 17"),
+                 "section 4, Eq. 17", light={"target": Same()}),
         _isoloss("isoloss-euclidean", directpred.but(gradient=StraightThrough(), distance=Euclidean()),
                  "IsoLoss with the Euclidean distance", "section 4, Eq. 15"),
         _raft("byol-prime", byol_prime, "BYOL': align the views, and with the teacher", "section 4.1, Eq. 6"),

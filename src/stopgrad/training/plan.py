@@ -10,7 +10,8 @@ from datetime import datetime, timedelta
 from typing import Any
 
 from stopgrad._utils.progress import clock
-from stopgrad.config.auto import HARDER, SPEED_RUNS
+from stopgrad.config.recipes import SPEED_RUNS
+from stopgrad.config.rules import HARDER
 from stopgrad.config.schema import RunSettings, apply_changes
 from stopgrad.data.augment.geometry import MIDDLE, RandomMiddleCrop
 from stopgrad.data.describe import describe, with_crop_notes

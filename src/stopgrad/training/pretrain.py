@@ -11,9 +11,10 @@ from typing import Any
 from torch import nn
 
 from stopgrad._utils.progress import display, phase
-from stopgrad.config.auto import AMPLE, SPEED_RUNS, narrower
+from stopgrad.config.auto import AMPLE, narrower
 from stopgrad.config.machine import describe_device, resolve_device, resolve_precision, resolve_threads
 from stopgrad.config.parse import merge, read_yaml
+from stopgrad.config.recipes import SPEED_RUNS
 from stopgrad.config.schema import RunSettings, apply_changes, validate
 from stopgrad.data.finding.data_names import moved
 from stopgrad.data.sources import survey

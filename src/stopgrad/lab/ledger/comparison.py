@@ -9,9 +9,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from stopgrad.config.auto import ONE_CORE
 from stopgrad.config.parse import merge
-from stopgrad.config.recipes import RECIPES
+from stopgrad.config.recipes import ONE_CORE, RECIPES
 from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import RunSettings
 from stopgrad.errors import UsageError

@@ -5,9 +5,10 @@ from itertools import cycle
 
 import numpy as np
 
+from stopgrad.config.parse import text_of
 from stopgrad.lab.ledger.statistics import student
 from stopgrad.lab.ledger.sweep import BASELINES, Line
-from stopgrad.lab.sweeps.tables import MEASURES, Table, name_of, text_of, title_of, values_of
+from stopgrad.lab.sweeps.tables import MEASURES, Table, name_of, title_of, values_of
 from stopgrad.theory.figures import style
 
 SEE = "A square is the mean over the seeds, with its 95 % interval. A dot is one seed. Bands are intervals."

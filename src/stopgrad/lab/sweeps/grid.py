@@ -8,15 +8,16 @@ from functools import cache, reduce
 from pathlib import Path
 from typing import Any
 
+from stopgrad._utils.own import Own
 from stopgrad._utils.progress import note
-from stopgrad.config import auto, flags
+from stopgrad.config import flags
 from stopgrad.config.layers import section
 from stopgrad.config.machine import resolve_device
 from stopgrad.config.own_code import with_own_code
 from stopgrad.config.parse import leaves, merge, nested
-from stopgrad.config.recipes import OF_DATA
+from stopgrad.config.recipes import MADE_FOR, OF_DATA, ONE_CORE, ONE_GPU
 from stopgrad.config.resolve import resolve
-from stopgrad.config.schema import OPTIONS, RunSettings
+from stopgrad.config.schema import AXES, OPTIONS, RunSettings
 from stopgrad.data.finding.data_names import folder_of, path_of, with_path
 from stopgrad.data.sources import Survey, survey
 from stopgrad.errors import UsageError
@@ -130,10 +131,10 @@ class Grid:
     def further_differences(self) -> list[str]:
         """Return the settings that differ between variants, but are neither varied nor a method's."""
         varied = {path for variant in self.sweep.variants for path in variant.values}
-        known = tuple(f"{path}." for path in (*varied, *OPTIONS, "method", "projector.final_bn"))
+        known = tuple(f"{path}." for path in (*varied, *AXES, "terms", "method", "projector.final_bn"))
         each = [leaves(settings.model_dump(mode="json")) for settings in self.settings]
-        paths = (path for path in each[0] if not f"{path}.".startswith(known))
-        return [path for path in paths if any(own.get(path) != each[0][path] for own in each)]
+        paths = dict.fromkeys(path for own in each for path in own if not f"{path}.".startswith(known))
+        return [path for path in paths if any(own.get(path) != each[0].get(path) for own in each)]
 
 
 def _with_one_recipe(changes: Mapping[str, Any]) -> dict[str, Any]:
@@ -142,12 +143,14 @@ def _with_one_recipe(changes: Mapping[str, Any]) -> dict[str, Any]:
     `pretrain` would give each method the recipe that suits it best, so that a table would compare recipes.
     """
     is_known = section(changes, "data").get("name", "digits") in OF_DATA
-    if changes.get("recipe", "auto") != "auto" or is_known or section(changes, "encoder").get("weights"):
+    if changes.get("recipe", "auto") != "auto":
         return dict(changes)
+    if is_known or section(changes, "encoder").get("weights"):
+        return {"teacher": None, **changes}
     device = changes.get("device", "auto")
     on_cuda = device == "cuda" or (device == "auto" and resolve_device("auto") == "cuda")
-    usual = auto.ONE_GPU if on_cuda else auto.ONE_CORE
-    return {**changes, "recipe": auto.MADE_FOR.get(str(section(changes, "encoder").get("name")), usual)}
+    usual = ONE_GPU if on_cuda else ONE_CORE
+    return {**changes, "recipe": MADE_FOR.get(str(section(changes, "encoder").get("name")), usual)}
 
 
 def _lacking(
@@ -209,7 +212,9 @@ def _trial(settings: RunSettings, files: Files) -> Trial:
         _with(settings.model_dump(mode="json"), {**places, "seed": 1}),
         images=files.images(settings.data),
         files={path: files.digest(place) for path, place in places.items()},
-        code=packed(settings.own_parts.values()),
+        code=packed(
+            [*settings.own_parts.values(), *(own for own in [settings.views] if isinstance(own, Own))]
+        ),
     )
 
 

@@ -1,6 +1,5 @@
 """The lines of a sweep as means with intervals: in words, and as CSV, Markdown and LaTeX."""
 
-import json
 import math
 import re
 from collections.abc import Iterator, Mapping, Sequence
@@ -9,6 +8,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from stopgrad._utils.files import whole_file, write_text
+from stopgrad.config.parse import text_of
 from stopgrad.jobs.tables import write_table
 from stopgrad.lab.ledger.schema import Result, canonical
 from stopgrad.lab.ledger.statistics import student
@@ -69,16 +69,6 @@ def values_of(line: Line, measure: str) -> list[float]:
 def title_of(line: Line) -> str:
     """Return the method of a line as the papers write it."""
     return NAMES.get(line.name, line.name)
-
-
-def text_of(value: Any) -> str:
-    """Return the value of a setting as one would type it.
-
-    >>> [text_of(value) for value in (0.5, 1e-4, None, True, "mild", (64, 64))]
-    ['0.5', '0.0001', 'null', 'true', 'mild', '[64,64]']
-    """
-    name = getattr(value, "__name__", value)  # of a user's class or function
-    return name if isinstance(name, str) else json.dumps(value, separators=(",", ":"), default=str)
 
 
 def name_of(method: str, values: Mapping[str, Any]) -> str:
