@@ -259,7 +259,9 @@ def view_of(
     """Return the version that shows the view with this number."""
     mild, strong = (
         viewed(one, settings.seed, view)
-        for one in make_views(size, settings.ignore, guessed, settings.data.spectral)
+        for one in make_views(
+            size, settings.ignore, guessed, settings.data.spectral, settings.layers == "rings"
+        )
     )
 
     def both(images: Sequence[Tensor], rows: Tensor) -> Tensor:
@@ -273,10 +275,12 @@ def view_of(
 
 
 def make_views(
-    size: int, ignore: Sequence[str] | None, guessed: Mapping[str, float], spectral: bool = False
-) -> tuple[Views, Views]:
-    """Return the mild and the strong views, see `Strength`."""
-    crop = (RandomResizedCrop(size=size, scale=(0.55, 1.0)), Affine(rotation=0.17, shear=0.14, p=0.5))
+    size: int, ignore: Sequence[str] | None, guessed: Mapping[str, float], spectral: bool = False,
+    centred: bool = False,
+) -> tuple[Views, Views]:  # fmt: skip
+    """Return the mild and the strong views, see `Strength`. If ``centred``, they keep middle and scale."""
+    ranges = {"scale": (0.9, 1.0), "ratio": (0.95, 1.05)} if centred else {"scale": (0.55, 1.0)}
+    crop = (RandomResizedCrop(size=size).but(**ranges), Affine(rotation=0.17, shear=0.14, p=0.5))
     tinted = crop if spectral else (*crop, ColorJitter(saturation=0.3, hue=0.03))
     mild, strong = (ignoring(Views(first=ops, second=ops, size=size), ignore or ()) for ops in (crop, tinted))
     return mild, ignoring(partly_ignoring(strong, guessed), ("brightness", "blur"))

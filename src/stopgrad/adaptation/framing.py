@@ -115,6 +115,8 @@ def describe_framing(settings: AdaptSettings) -> Iterator[str]:
             f"only the frozen network sees the nearly empty outskirts: {_in_words(settings.focus)} "
             "(to show them to all, add --set focus=none)"
         )
+    if settings.data.objects:  # windows are squares
+        return
     yield {
         "squeeze": "whole images are squeezed into squares (--fit pad keeps their proportions)",
         "pad": "whole images are padded to squares",

@@ -13,11 +13,12 @@ from stopgrad._utils.resize import NO_BORDER
 from stopgrad.adaptation import detail
 from stopgrad.adaptation._versions import rule_options
 from stopgrad.adaptation.features import Cache, Features, make_views, pool_of
+from stopgrad.adaptation.for_objects import sized_for, with_object_defaults
 from stopgrad.adaptation.framing import Framing, find_focus, find_trim
 from stopgrad.adaptation.guesses import LabelledPart, contradicted
 from stopgrad.adaptation.overhead import measure_overhead
 from stopgrad.adaptation.plan import HALF, Plan
-from stopgrad.adaptation.rule import Traits
+from stopgrad.adaptation.rule import Traits, layers_of
 from stopgrad.adaptation.sources import (
     DEFAULTS,
     MOST_ROUNDING,
@@ -71,7 +72,11 @@ class AdaptInputs:
             if data.names_batches and not (dataset.partition and dataset.partition.batches):
                 raise no_batches(data)
             settings = settings.but(data=settings.data.but(**dataset.decided))
-            found, notes = on_first(fabric, partial(find_sources, settings.sources, settings.drop_registers))
+            window = settings.data.window if settings.data.objects else None
+            find = partial(find_sources, settings.sources, settings.drop_registers, smallest=bool(window))
+            found, notes = on_first(fabric, find)
+            if window:
+                settings, found = with_object_defaults(settings), sized_for(window, found)
         return cls(settings, fabric, dataset, found, notes, passes_on(fabric.device, settings.data.workers))
 
     def download(self) -> float:
@@ -255,6 +260,7 @@ class AdaptInputs:
                 if not or_published:
                     raise
                 return self._source(number, one.published.size)
+            source.name = source.name._replace(layers=layers_of(source.family, self.given.layers == "rings"))
             self._loaded[number] = self._ready(source)
         return self._loaded[number]
 

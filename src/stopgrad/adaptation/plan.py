@@ -172,7 +172,8 @@ class Plan:
         """Time to fit the cheap head. The quickest pretrained source stands for its network."""
         pretrained = [number for number, one in enumerate(self.sources) if not one.is_patches]
         paces = [self._pace(number, min(cheap.SIZE, self.sizes[number])) for number in pretrained]
-        passes = min(self.images, SAMPLE) * (1 + self.given.fast)
+        is_cheap = self.given.layers == "rings" and len(self.sources) == 1
+        passes = min(self.images, SAMPLE) * (self.given.fast + (not is_cheap))
         return passes * (min(paces) + self.reading) if paces else 0.0
 
     @property
@@ -315,7 +316,7 @@ def most_kept(settings: AdaptSettings) -> int:
 
 def risks(settings: AdaptSettings, first: FoundSource) -> list[str]:
     """Return a line if complete settings do without the frozen vector."""
-    if first.is_patches:
+    if first.is_patches or settings.data.objects:
         return []
     first = replace(first, settings=first.settings.but(size=None))
     if not rule_options(settings).joins_frozen:

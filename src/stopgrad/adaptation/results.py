@@ -137,7 +137,10 @@ def _keep_for_later(
     features.cache.write("kept-for", None)
     batches = [(one.images, one.adapted) for one in (pool, *parts.values())]
     keep_vectors(folder, batches, began, features.settings.device)
-    if (cheap := fit_cheap_head(encoder, pool.images, pool.adapted, features.passes.device)) is not None:
+    is_cheap = (
+        features.settings.layers == "rings" and len(features.sources) == 1
+    )  # it reads early layers only
+    if not is_cheap and (cheap := fit_cheap_head(encoder, pool.images, pool.adapted, features.passes.device)):
         cheap.save(folder)
     features.cache.write("kept-for", weights)
 
@@ -275,7 +278,7 @@ def _save(
 
 
 def _save_views(settings: AdaptSettings, dataset: Dataset, folder: RunFolder) -> ViewSample:
-    mild, _ = make_views(settings.window_size, settings.ignore, {})
+    mild, _ = make_views(settings.window_size, settings.ignore, {}, centred=settings.layers == "rings")
     sample = ViewSample.of(dataset, mild, settings.resize, settings.seed)
     sample.show(folder.sheet)
     return sample

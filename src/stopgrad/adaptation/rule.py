@@ -39,6 +39,12 @@ MIXTURES: dict[Layers, dict[Family, dict[str, float]]] = {
     },
 }
 """The weight of each layer (see `stopgrad.networks.adapted`), after it is scaled to a total variance of 1."""
+RINGS: dict[Family, dict[str, float]] = {
+    "transformer": {"1r3": 1, "2r3": 1, "3r3": 1, "4r3": 1},
+    "convolutional": {"1r3": 1, "2r3": 1, "3r3": 1},
+    "patches": {"1r3": 1},
+}
+"""The same for a thing in the middle and its surroundings, however they are turned. No mixture has these."""
 MINOR = 0.3
 """Factor for the weights of all sources but the first, for objects."""
 WEIGHTINGS: dict[Mixture, tuple[float, float]] = {
@@ -46,6 +52,7 @@ WEIGHTINGS: dict[Mixture, tuple[float, float]] = {
     "objects": (1.0, 1.25),
     "shapes": (RIDGE, POWER),
     "textures": (RIDGE, POWER),
+    "rings": (2.0, 1.5),
 }
 """The ridge and the power of the solver."""
 VARIED, SYMMETRIC = 38.0, {"rotation": 0.012, "flip": 0.005}
@@ -109,7 +116,7 @@ def weight_of(layers: Mixture, source: int, family: Family, layer: str, alignmen
             for one, share in shares.items()
         )
         return float(sum(parts) ** 0.5)
-    weight = MIXTURES[layers].get(family, {OUTPUT: 1.0}).get(layer, 0.0)
+    weight = (RINGS if layers == "rings" else MIXTURES[layers]).get(family, {OUTPUT: 1.0}).get(layer, 0.0)
     return weight * MINOR if layers == "objects" and source else weight
 
 
@@ -121,9 +128,10 @@ def _variance(layers: Layers) -> float:
     )
 
 
-def layers_of(family: Family) -> tuple[str, ...]:
-    """Return all layers of a network that any mixture uses, its own vector first."""
-    return OUTPUT, *sorted({layer for one in MIXTURES.values() for layer in one.get(family, ())} - {OUTPUT})
+def layers_of(family: Family, rings: bool = False) -> tuple[str, ...]:
+    """Return all layers of a network that any mixture uses, or its ``rings``; its own vector first."""
+    kinds = [RINGS] if rings else MIXTURES.values()
+    return OUTPUT, *sorted({layer for one in kinds for layer in one.get(family, ())} - {OUTPUT})
 
 
 def variety(vectors: Tensor) -> float:

@@ -99,9 +99,11 @@ class FoundSource:
 
 
 def find_sources(
-    given: Sequence[SourceSettings], drop_registers: bool = False
+    given: Sequence[SourceSettings], drop_registers: bool = False, smallest: bool = False
 ) -> tuple[list[FoundSource], list[str]]:
     """Find the given sources, or else the default ones that can be had. No weights are downloaded.
+
+    With ``smallest``, only the last default network is used, or without it the patch features.
 
     Returns:
         The sources, the patch features last, and a line about default networks that are left out.
@@ -112,7 +114,9 @@ def find_sources(
     if given:
         return sorted((_find(one, drop_registers) for one in given), key=lambda one: one.is_patches), []
     found, missing = [], {}
-    for name in (*DEFAULTS, PATCHES):
+    for name in (*DEFAULTS, PATCHES)[-2 if smallest else 0 :]:
+        if smallest and found:
+            break
         try:
             found.append(_find(SourceSettings(weights=name)))
         except Unreachable as error:

@@ -1,11 +1,12 @@
 """The network of an adapted encoder: layers of frozen networks, pooled and joined, and a linear head.
 
-It is built from its name, such as ``adapted/256/timm/resnet18@128[2c4,out]+patches@64[1a6]``:
-the width of the vectors, and for each source its network, its image size and its layers. The layer ``out`` is
-the network's own vector. ``2c4`` is the feature map at the second of four depths, of which the central half
-(``c``, or ``a`` for all) is averaged over 4 x 4 cells. ``@224:16,16,16,16`` leaves out so many pixels of the
-encoder's image at the top, the bottom, the left and the right. An ``r`` after the layers takes the signed
-square roots of their features, in which a few strong ones dominate less. Stored runs depend on this meaning.
+It is built from its name, such as ``adapted/256/timm/resnet18@128[2c4,out]+patches@64[1a6]``: the width of
+the vectors, and for each source its network, its image size and its layers. The layer ``out`` is the
+network's own vector. ``2c4`` is the feature map at the second of four depths, of which the central half
+(``c``, or ``a`` for all) is averaged over 4 x 4 cells. ``2r3`` averages it in three `RINGS` around its
+middle. ``@224:16,16,16,16`` leaves out so many pixels of the encoder's image at the top, the bottom, the left
+and the right. An ``r`` after the layers takes the signed square roots of their features, in which a few
+strong ones dominate less. Stored runs depend on this meaning.
 
 Shapes: B images, C channels, S image side, D joined features.
 """
@@ -26,11 +27,13 @@ from stopgrad.networks.patches import PatchEncoder
 ADAPTED, OUTPUT, DEPTHS = "adapted/", "out", 4
 Family = Literal["transformer", "convolutional", "patches", "opaque"]
 """Kinds of networks, by their feature maps. An opaque network shows none, only its own vector."""
-_LAYER = r"(?:out|[1-4][ac][1-9])"
+_LAYER = r"(?:out|[1-4][ac][1-9]|[1-4]r3)"
 _SOURCE = re.compile(
     r"(?P<network>\(.+\)|[^@~()]+)(?:~(?P<stem>imagenet|cifar-pooled|cifar))?@(?P<size>[1-9]\d*)"
     rf"(?::(?P<margins>\d+(?:,\d+){{3}}))?\[(?P<layers>{_LAYER}(?:,{_LAYER})*)\](?P<roots>r)?"
 )
+RINGS = (0.15, 0.35, 0.8)
+"""The deviations of the Gaussian weights of a layer such as ``2r3``, as shares of half the side."""
 Margins = tuple[int, ...]
 """Pixels at the top, the bottom, the left and the right."""
 NO_MARGINS: Margins = (0, 0, 0, 0)
@@ -152,10 +155,7 @@ class Source(nn.Module):
             vector, maps = self._maps(images)
         if self.precision == "bf16":
             vector, maps = vector.float(), [one.float() for one in maps]
-        features = [
-            vector if layer == OUTPUT else pool(maps[int(layer[0]) - 1], layer[1] == "c", int(layer[2]))
-            for layer in self.name.layers
-        ]
+        features = [vector if layer == OUTPUT else _pooled(maps, layer) for layer in self.name.layers]
         if self.name.roots:  # the bound keeps the gradient at 0 finite
             return [one.sign() * one.abs().clamp(min=1e-12).sqrt() for one in features]
         return features
@@ -166,7 +166,7 @@ class Source(nn.Module):
         if not self._channels:
             return [features.shape[1] for features in self.of_window(self._example())]
         return [
-            self._channels[0] if layer == OUTPUT else self._channels[int(layer[0])] * int(layer[2]) ** 2
+            self._channels[0] if layer == OUTPUT else self._channels[int(layer[0])] * _places(layer)
             for layer in self.name.layers
         ]
 
@@ -231,6 +231,27 @@ def set_precision(module: nn.Module, precision: str | None) -> None:
         if isinstance(source, Source) and not isinstance(source.network, PatchEncoder | Adapted):
             source.precision = precision
             source.to(memory_format=torch.channels_last if precision else torch.contiguous_format)
+
+
+def _places(layer: str) -> int:
+    return len(RINGS) if layer[1] == "r" else int(layer[2]) ** 2
+
+
+def _pooled(maps: Sequence[Tensor], layer: str) -> Tensor:
+    own = maps[int(layer[0]) - 1]
+    return pool_rings(own) if layer[1] == "r" else pool(own, layer[1] == "c", int(layer[2]))
+
+
+def pool_rings(maps: Tensor) -> Tensor:
+    """Average maps (B, F, H, W) with each of the weights `RINGS`: (B, F 3). Turning them changes nothing."""
+
+    def shares(side: int) -> Tensor:
+        at = (torch.arange(4 * side, device=maps.device) + 0.5) / (2 * side) - 1  # four places in each pixel
+        bells = torch.stack([(-((at / deviation) ** 2) / 2).exp() for deviation in RINGS], 1)
+        return bells.reshape(side, 4, -1).sum(1) / bells.sum(0)
+
+    weights = shares(maps.shape[2])[:, None] * shares(maps.shape[3])[None]
+    return (maps.flatten(2) @ weights.flatten(0, 1).to(maps.dtype)).flatten(1)
 
 
 def pool(maps: Tensor, central: bool, cells: int) -> Tensor:

@@ -14,6 +14,7 @@ LAYERS = {
     "objects": "objects (the last layers)",
     "shapes": "shapes (middle layers, by place)",
     "textures": "textures (all depths, averaged)",
+    "rings": "rings (early layers, averaged around the middle)",
 }
 
 

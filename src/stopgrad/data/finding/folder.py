@@ -20,7 +20,7 @@ from stopgrad.data.finding.channel_sets import suggested_channels, with_joined_c
 from stopgrad.data.finding.folder_index import FolderIndex, index_folder
 from stopgrad.data.objects.finding import find_objects
 from stopgrad.data.objects.formats.masks import OF_CELLPOSE
-from stopgrad.data.objects.pairing import Sources, find_sources
+from stopgrad.data.objects.pairing import Sources, sources_in
 from stopgrad.data.settings import DataSettings
 from stopgrad.data.skipped import Skipped
 from stopgrad.data.splits import legacy_rules
@@ -64,7 +64,7 @@ def find_folder(settings: DataSettings) -> Found:
     )
     sources = None
     if settings.objects and images:
-        sources = find_sources(settings.objects, index.store, _rows(images).tolist())
+        sources = sources_in(settings.objects, index.store, _rows(images).tolist())
         index, images, skipped = _without_sources(sources, index, images, skipped)
     if settings.layout == "auto":
         layout = layout_beside_batches(images, settings.batch_level)

@@ -25,8 +25,9 @@ from stopgrad.data.tiles.scene import Scene, version_of
 from stopgrad.data.usual_names import counted, some
 from stopgrad.errors import ReadFailure, UsageError
 
-AROUND = 2.5
-"""The side of a window, as a multiple of the usual object's."""
+NEAR, FAR, WIDE = 2, 5, 96
+"""A window is at least NEAR times as large as the usual object. It grows up to FAR times, as long as it has
+no more than WIDE pixels: the neighbours tell much, but the object must not lose details for them."""
 SMALLEST, FOR_POINTS = 32, 128
 """The least side of a window, and the largest that the distances between points can give."""
 _FINE = 1000
@@ -126,11 +127,12 @@ def _window(found: Mapping[int, Outlines], scenes: Scenes) -> int:
     scale = {at: _FINE / side_in(scenes.grounds[at], _FINE, scenes.settings.pixel_size) for at in found}
     extents = np.concatenate([scale[at] * places_of(own)[:, 2:4].max(1) for at, own in found.items()])
     if len(sized := extents[extents > 0]):
-        side = max(AROUND * np.median(sized), AROUND / 2 * np.quantile(sized, 0.9))
+        usual, large = np.quantile(sized, (0.5, 0.9))
+        side = max(NEAR * usual, 1.25 * large, min(FAR * usual, WIDE))
     else:
         points = {at: own.boxes[:, :2] for at, own in found.items()}
         nearest = [scale[at] * KDTree(own).query(own, [2])[0] for at, own in points.items()]
-        side = min(AROUND * np.median(np.concatenate(nearest)), FOR_POINTS)
+        side = min(FAR * np.median(np.concatenate(nearest)), FOR_POINTS)
     return min(max(8 * math.ceil(side / 8), SMALLEST), 8192)
 
 

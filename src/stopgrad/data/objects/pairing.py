@@ -37,7 +37,7 @@ class Sources(NamedTuple):
     scenes: list[int]
 
 
-def find_sources(named: str, files: Files, rows: Sequence[int]) -> Sources:
+def sources_in(named: str, files: Files, rows: Sequence[int]) -> Sources:
     """Find the files of the objects for the images ``rows``, some of which may be their masks.
 
     Raises:

@@ -228,7 +228,7 @@ class Objects(Tiles):
 
     def _point(self, scene: int) -> float:
         """Return the side of the box that stands for a point."""
-        return float(self.sizes[scene]) / 3
+        return float(self.sizes[scene]) / 5
 
     def _by_scene(self, names: Iterable[str]) -> dict[int, dict[str, Sequence[int]]]:
         """Return the places that some names stand for, if their scenes have objects."""

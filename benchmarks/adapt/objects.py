@@ -1,0 +1,196 @@
+"""Classes of objects from few labels: our default for objects, our default on crops, and a forest.
+
+SET is one of the following, and FOLDER a copy of its repository:
+
+- nuclei: tests/resources/consep of RessCris2/pannuke_app. Its test fields are scored. With --tuning, a
+  quarter of the training fields are scored instead.
+- smears: QaziAmmar/A-Dataset-and-Benchmark-for-Malaria-Life-Cycle-Classification-in-Thin-Blood-Smear-Images.
+  Half of the drawn cells are infected, as far as there are any.
+- insects: md-121/yellow-sticky-traps-dataset.
+
+Encoders are adapted to 500 objects of the training fields, as `stopgrad label` does. Labels are drawn from
+--count objects of these fields, and up to --count objects of the other fields are scored. Times are processor
+times. Only those of "objects" include decoding the fields and cutting out each object.
+"""
+
+import csv
+import json
+import os
+import shutil
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+from xml.etree import ElementTree
+
+import numpy as np
+import torch
+from PIL import Image
+from scipy.ndimage import binary_dilation
+from sklearn.ensemble import RandomForestClassifier
+
+import stopgrad as sg
+from benchmarks import harness
+from stopgrad.data.decoding.decode import read_image
+from stopgrad.data.objects.store import Objects
+from stopgrad.data.sources import DataSettings, load_all
+from stopgrad.embedding.on_demand import FullVectors
+from stopgrad.jobs.images import all_images
+from stopgrad.runs.loading import load_run
+
+LABELS, DRAWS, ADAPTED, CROP = (100, 500), 8, 500, 2.5
+Truth = Callable[[Objects, int], str]
+
+
+def nuclei(folder: Path, _: Path, tuning: bool) -> tuple[list[Path], list[bool], Path, Truth]:
+    """Return the fields, whether each is scored, their objects, and the class of an object."""
+    files = sorted(folder.glob("images/train/*.jpg" if tuning else "images/*/*.jpg"))
+    scored = [int(one.stem.split("_")[1]) % 4 == 0 if tuning else one.parent.name == "test" for one in files]
+
+    def truth(objects: Objects, row: int) -> str:
+        stem = Path(objects.files.name(objects.scene[row])).stem
+        kinds = Image.open(folder / "seg_mask" / stem.split("_")[0] / f"{stem}.png")
+        box = objects.boxes(np.array([row]))[0].tolist()
+        most = np.bincount(np.asarray(kinds.crop(box))[objects.inside(row)]).argmax()
+        return str(most) if objects.places[row, 4] >= 20 else ""
+
+    return files, scored, folder / "inst", truth
+
+
+def smears(folder: Path, work: Path, _: bool) -> tuple[list[Path], list[bool], Path, Truth]:
+    fields = {
+        one["image_name"]: one["objects"] for one in json.loads((folder / "annotations.json").read_bytes())
+    }
+    rows = [(name, *(one["bbox"][key] for key in "xywh")) for name, own in fields.items() for one in own]
+    with (work / "boxes.csv").open("w", encoding="utf-8", newline="") as file:
+        csv.writer(file).writerows([("file", "x", "y", "width", "height"), *rows])
+
+    def truth(objects: Objects, row: int) -> str:
+        kind = fields[objects.files.name(objects.scene[row])][int(objects.own_ids[row]) - 1]["type"]
+        return "" if kind == "difficult" else kind
+
+    files = [folder / "IML_Malaria" / name for name in sorted(fields)]
+    return files, [at >= 0.6 * len(files) for at in range(len(files))], work / "boxes.csv", truth
+
+
+def insects(folder: Path, work: Path, _: bool) -> tuple[list[Path], list[bool], Path, Truth]:
+    def truth(objects: Objects, row: int) -> str:
+        file = folder / "annotations" / f"{Path(objects.files.name(objects.scene[row])).stem}.xml"
+        return ElementTree.parse(file).findall("object")[int(objects.own_ids[row]) - 1].findtext("name", "")
+
+    files = sorted(folder.glob("images/*.jpg"))
+    return files, [at % 3 == 0 for at in range(len(files))], folder / "annotations", truth
+
+
+def drawn(objects: Objects, truth: Truth, count: int, enriched: bool) -> tuple[np.ndarray, np.ndarray]:
+    """Return the rising rows of some objects, and their classes."""
+    order = np.random.default_rng(0).permutation(len(objects))[: None if enriched else 2 * count]
+    kinds = np.array([truth(objects, row) for row in order.tolist()])
+    order, kinds = order[kinds != ""], kinds[kinds != ""]
+    taken = np.arange(len(order))[:count]
+    if enriched:
+        is_rare = kinds != max(set(kinds), key=kinds.tolist().count)
+        rare = np.flatnonzero(is_rare)[: count // 2]
+        taken = np.r_[rare, np.flatnonzero(~is_rare)[: count - len(rare)]]
+    taken = taken[np.argsort(order[taken])]
+    return order[taken], kinds[taken]
+
+
+def crop(objects: Objects, side: int, row: int) -> tuple[np.ndarray, np.ndarray]:
+    window, inside = objects.around(row, max(side, objects.places[row, 2:4].max()))
+    return read_image(window, 3).transpose(1, 2, 0), inside
+
+
+def measured(pixels: np.ndarray, inside: np.ndarray) -> np.ndarray:
+    """Return what QuPath or ilastik would measure: size, shape, and the colours in and around an object."""
+    axes = np.log(np.linalg.eigvalsh(np.cov(np.array(inside.nonzero()), bias=True)) + 0.1)
+    rim = binary_dilation(inside, iterations=4) & ~inside
+    regions = [pixels[own if own.any() else inside] for own in (inside, rim, np.ones_like(inside))]
+    colours = [np.r_[own.mean(0), own.std(0), np.quantile(own, (0.02, 0.98), 0).ravel()] for own in regions]
+    return np.r_[np.log(inside.sum()), axes, np.diff(axes), *colours]
+
+
+def accuracies(vectors: list[np.ndarray], kinds: list[np.ndarray], is_forest: bool) -> list[str]:
+    found = []
+    for count in LABELS:
+        right = []
+        for seed in range(DRAWS):
+            rows = np.random.default_rng(seed).permutation(len(kinds[0]))[:count]
+            if is_forest:
+                model: Any = RandomForestClassifier(random_state=0).fit(vectors[0][rows], kinds[0][rows])
+            else:
+                labels = np.full(len(kinds[0]), None)
+                labels[rows] = kinds[0][rows]
+                model = sg.Classifier().fit(vectors[0], labels)
+            right.append(100 * np.mean(model.predict(vectors[1]) == kinds[1]))
+        found.append(f"{np.mean(right):.1f} ± {np.std(right, ddof=1) / DRAWS**0.5:.1f}")
+    return found
+
+
+def main() -> None:
+    parser = harness.options(__doc__)
+    parser.add_argument("set", choices=["nuclei", "smears", "insects"])
+    parser.add_argument("folder", type=Path)
+    parser.add_argument("--work", type=Path, default=Path("runs/objects"))
+    parser.add_argument("--count", type=int, default=1000)
+    parser.add_argument("--ways", nargs="+", default=["forest", "crops", "objects"])
+    parser.add_argument("--settings", type=json.loads, default={}, help="of adapt for objects, as JSON")
+    parser.add_argument("--tuning", action="store_true")
+    given = parser.parse_args()
+    torch.set_num_threads(1)
+    shutil.rmtree(work := given.work / given.set, ignore_errors=True)
+    work.mkdir(parents=True)
+    reader = {"nuclei": nuclei, "smears": smears, "insects": insects}[given.set]
+    files, scored, named, truth = reader(given.folder, work, given.tuning)
+    folders = [work / "train", work / "test"]
+    for file, is_scored in zip(files, scored, strict=True):
+        folders[is_scored].mkdir(exist_ok=True)
+        os.symlink(file.resolve(), folders[is_scored] / file.name)
+    stores: list[Any] = [
+        load_all(DataSettings(name=str(one), objects=str(named))).images.store for one in folders
+    ]
+    rows, kinds = zip(*(drawn(one, truth, given.count, given.set == "smears") for one in stores), strict=True)
+    side = round(CROP * np.median(stores[0].places[:, 2:4].max(1)))
+    crops = [[crop(one, side, row) for row in own] for one, own in zip(stores, rows, strict=True)]
+    lines = []
+    for way in given.ways:
+        if way == "objects":
+            run, settings = work / "run", {"images": ADAPTED, "brief": True, "quiet": True} | given.settings
+            sg.adapt(folders[0], run, objects=named, **settings)
+            loaded = load_run(run, "cpu")
+            shutil.rmtree(loaded.folder.known_vectors)  # so that all are timed
+            parts = [all_images(loaded, {"name": one, "objects": str(named)})[1].part for one in folders]
+            caches = [
+                FullVectors(loaded, one.take(torch.from_numpy(own)), into=())
+                for one, own in zip(parts, rows, strict=True)
+            ]
+            began = time.process_time()
+            vectors = [cache.array(cache.complete(np.arange(len(cache.part)))) for cache in caches]
+        elif way == "crops":
+            pictures = [[pixels for pixels, _ in own] for own in crops]
+            adapter = sg.Adapter(images=ADAPTED, brief=True, quiet=True).fit(pictures[0])
+            began = time.process_time()
+            vectors = [adapter.transform(own) for own in pictures]
+        else:
+            began = time.process_time()
+            vectors = [np.array([measured(*one) for one in own]) for own in crops]
+        each = 1000 * (time.process_time() - began) / sum(map(len, rows))
+        lines.append([way, *accuracies(vectors, list(kinds), way == "forest"), f"{each:.1f}"])
+    head = ["", *(f"from {count} labels, %" for count in LABELS), "ms an object"]
+    largest = 100 * np.unique(kinds[1], return_counts=True)[1].max() / len(kinds[1])
+    about = f"{len(kinds[1])} scored objects, {largest:.1f} % of them in the largest class."
+    page = "\n\n".join(
+        [
+            f"`{harness.typed(__spec__)}`",
+            harness.machine("torch", threads=1),
+            about,
+            harness.markdown([head, *lines]),
+        ]
+    )
+    print(page)
+    if given.write:
+        harness.save(f"objects_{given.set}", page + "\n")
+
+
+if __name__ == "__main__":
+    main()
