@@ -10,9 +10,11 @@ import pytest
 import tifffile
 
 import stopgrad as sg
+from stopgrad.classifiers.labels import RESERVED
 from stopgrad.errors import UsageError
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling.labelling import Labelling
+from stopgrad.jobs.labelling.offers import next_images
 from stopgrad.jobs.labelling.suggest import suggest
 
 from .fields import CENTRES, disc, field, found, kind_at, mask, read_rows, save, write_rows, write_study
@@ -91,9 +93,17 @@ def test_split_merged_and_lost_objects_have_no_label_and_are_asked_again(run):
     labelled, notes = classified(run, objects="new", labels="labels.csv")
     assert {row["object"] for row in labelled if row["file"] == "f0.png"} == {"4", *map(str, range(6, 13))}
     assert "4 labels not used, as the object was split, merged or lost" in notes
-    asked = suggest(run, 39, "labels.csv", objects="new", quiet=True)["chosen"]
-    assert sum(name.startswith("f0") for name in asked) == 3
-    assert len(classified(run, labels="labels.csv")[0]) == 36  # the old masks still have theirs
+    work = Labelling.open(Inputs.open(run, labels="labels.csv"))  # the run has remembered the new masks
+    free = {
+        name for name, lot in zip(work.record.ids, work.record.read().lots, strict=True) if lot >= RESERVED
+    }
+    again = sorted(free & {row["id"] for row in read_rows("classes.csv")[:11] if not row["label"]})
+    assert again
+    assert sorted(work.record.ids[one.row] for one in next_images(work) if one.asked == "chosen") == again
+    assert sorted(suggest(run, len(again), "labels.csv", quiet=True)["chosen"]) == again
+    assert (
+        len(classified(run, objects="masks", labels="labels.csv")[0]) == 36
+    )  # the old ones still have theirs
 
 
 def test_the_random_sample_survives_a_new_segmentation(run):
@@ -205,3 +215,11 @@ def test_classes_are_written_in_the_format_that_came_in(run, name):
 def test_a_table_of_objects_is_not_replaced(run):
     with pytest.raises(UsageError, match="would replace the files of --objects"):
         sg.classify(run, "t.csv", objects=WAYS["table"](), labels="labels.csv", quiet=True)
+
+
+def test_neighbours_are_no_copies_but_those_of_a_copied_field_are(run):
+    shutil.copyfile("fields/f0.png", "fields/f9.png")
+    save("masks/f9_cp_masks.png", mask())
+    groups = [group["ids"] for group in sg.duplicates(run, quiet=True)["groups"]]
+    assert all(len({name[:2] for name in ids}) == len(ids) for ids in groups)
+    assert sum({"f0", "f9"} <= {name[:2] for name in ids} for ids in groups) >= 1

@@ -154,7 +154,7 @@ def figure_notes(known: KnownLabels, predictions: Predictions, has_scenes: bool)
             "another; such rows have a low confidence"
         )
     if has_scenes and (crossed or figures.get("accuracy")):
-        notes.append("tiles of one scene are alike, so scenes without any label may fare worse")
+        notes.append("the parts of one scene are alike, so scenes without any label may fare worse")
     return notes
 
 

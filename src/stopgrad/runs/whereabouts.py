@@ -33,6 +33,8 @@ from stopgrad.stored.run import Run, RunFolder
 
 IMAGES, LABELS = "images", "labels"
 """The names of two links. All others are named by `_key`."""
+OBJECTS, OF_OBJECTS = "objects", "images of the objects"
+"""Two more: to the masks or boxes that were last used, and to where the images were then."""
 _PLACES = {"name", "dir", "labels", "objects"}
 
 
@@ -249,12 +251,21 @@ def keep_places(folder: RunFolder, data: DataSettings, settings: Mapping[str, An
     named = {_key(network["weights"]): network["weights"] for network in _with_weights(settings)}
     if (images := path_of(data)) is not None:
         named[IMAGES] = images
-    if data.objects:
-        named[_key(data.objects)] = data.objects
+    named |= _naming_objects(data)
     if _names_table(folder, data):
         named[LABELS] = str(named_table(str(data.labels), folder_of(data) or Path()))
     links = {name: link for name, link in (_read(folder) or {}).items() if name not in (IMAGES, LABELS)}
     _write(folder, links | _links_to(named, folder.path))
+
+
+def keep_objects(folder: RunFolder, before: DataSettings, now: DataSettings) -> None:
+    """Tell a run that its images have a new segmentation, if so."""
+    if real(str(now.objects)) != real(str(before.objects)) and (links := _read(folder)) is not None:
+        _write(folder, links | _links_to(_naming_objects(now), folder.path))
+
+
+def _naming_objects(data: DataSettings) -> dict[str, str]:
+    return {OBJECTS: data.objects, OF_OBJECTS: str(path_of(data))} if data.objects else {}
 
 
 def keep_images(folder: RunFolder, images: Path) -> None:
@@ -286,7 +297,9 @@ def links_for_copy(folder: RunFolder, home: Path | None) -> bytes | None:
     if links is None and not all(trace is None or trace.found for trace in traces.values()):
         return None
     places = {name: trace.place for name, trace in traces.items() if trace and trace.found}
-    for name in (links or {}).keys() - traces.keys():
+    if found.objects is not None and IMAGES in places:
+        places |= {OBJECTS: found.objects, OF_OBJECTS: places[IMAGES]}
+    for name in (links or {}).keys() - {*traces, OBJECTS, OF_OBJECTS}:
         if (place := other_place(folder, name.partition(":")[2])) is not None:
             places[name] = place
     lost = {name: Link("", link.whole, marks=link.marks) for name, link in (links or {}).items()}
@@ -323,12 +336,12 @@ def _find_objects(
     folder: RunFolder, stored: DataSettings, images: Trace | None, links: dict[str, Link]
 ) -> Path | None:
     """Return the masks or boxes of a run. A copy of its images uses those that were copied with them."""
-    if not stored.objects or (link := links.get(_key(stored.objects))) is None:
+    if not stored.objects or (link := links.get(OBJECTS)) is None:
         return None
-    then, now = links.get(IMAGES), real(images.place) if images is not None and images.found else None
+    then, now = links.get(OF_OBJECTS), real(images.place) if images is not None and images.found else None
     if then and now and (place := moved_objects(link.whole, then.whole, now)):
         return Path(place)
-    return other_place(folder, stored.objects) or native(link.whole)
+    return link.follow(folder.path).place
 
 
 def _recogniser(folder: RunFolder, stored: DataSettings) -> Check:

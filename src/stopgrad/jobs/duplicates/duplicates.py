@@ -10,7 +10,9 @@ from torch import nn
 from stopgrad._utils.progress import display
 from stopgrad._utils.results import TableResult
 from stopgrad.classifiers.duplicates import find_groups
+from stopgrad.data.objects.store import Objects
 from stopgrad.data.splits.partition import SPLIT_NAMES, UNUSED
+from stopgrad.data.tiles.grid import file_of
 from stopgrad.jobs.duplicates._contents import picture, summaries
 from stopgrad.jobs.images import EmbeddedImages, ImageSource
 from stopgrad.jobs.inference import inference_for
@@ -78,6 +80,14 @@ def _compare(embedded: EmbeddedImages, workers: int | None) -> tuple[list[dict[s
     part, splits, groups = embedded.part, _splits(embedded), list[dict[str, Any]]()
     greys, digests, sizes = summaries(part, workers)
     for rows, scores in find_groups(embedded.vectors, greys, digests, sizes, partial(picture, part)):
+        if isinstance(part.store, Objects):  # the windows of neighbours overlap
+            first = {file_of(embedded.ids[row]): at for at, row in reversed(list(enumerate(rows)))}
+            if len(first) == 1:
+                continue
+            rows, scores = (
+                [rows[at] for at in sorted(first.values())],
+                [scores[at] for at in sorted(first.values())],
+            )
         parts = [splits[row] for row in rows]
         about = {"across_splits": len(set(parts)) > 1, "exact": min(scores) == 1, "scores": scores}
         groups.append({"ids": [embedded.ids[row] for row in rows], "splits": parts, **about})

@@ -29,6 +29,8 @@ def next_images(work: Labelling, only_random: bool = False) -> list[choice.Offer
     inside = known.take(pool.rows)
     chosen = [] if only_random else choice.chosen_round(pool.space, inside.labels, inside.lots)
     chosen = [offer._replace(row=int(pool.rows[offer.row])) for offer in chosen]
+    if not only_random and (again := work.record.to_ask_again()):
+        chosen = [choice.Offer(row, CHOSEN) for row in again[: choice.ROUND]]
     drawn = work.checker.drawn()
     chosen = [choice.Offer(offer.row, AUDITED) if offer.row in drawn else offer for offer in chosen]
     return choice.with_random(chosen, known.labels, drawable(known, pool.unreadable))

@@ -160,7 +160,7 @@ def _chosen(work: Labelling, known: KnownLabels, count: int) -> list[int]:
     pool = work.pool if work.pool.is_complete else work.supply.pool()
     inside = known.take(pool.rows)
     rows: list[int] = pool.rows[choice.choose(pool.space, inside.labels, inside.lots, count)].tolist()
-    return rows
+    return list(dict.fromkeys([*work.record.to_ask_again(), *rows]))[:count]
 
 
 def _check(out: Path, counts: Sequence[int], labels: LabelsLike) -> None:

@@ -55,6 +55,7 @@ from stopgrad.labels.tracking.table import Conflict, Said, Scope, Table
 from stopgrad.labels.typed import class_key, is_doubt
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.runs.seen_labels import Learned
+from stopgrad.runs.whereabouts import keep_objects
 from stopgrad.stored.run import RunFolder
 
 
@@ -108,6 +109,8 @@ class Record:
         self._earlier: Earlier | None = None
         self._whatever_classes = False
         self._threads = RLock()
+        if writing:
+            self._remember_objects()
         self._last: tuple[list[Said], KnownLabels] | None = None
 
     @classmethod
@@ -159,6 +162,16 @@ class Record:
                 if line.split:
                     is_test[row] = line.split == "test"
         return is_test
+
+    def to_ask_again(self) -> list[int]:
+        """Return the unanswered objects that lie where labelled ones were split or merged."""
+        lost = [line.key for said in self._said() for line in said.placed.missing if line.label]
+        if (objects := self._contents.objects) is None or not lost:
+            return []
+        known, names = self.read(), map(objects.name, objects.overlapping(lost))
+        rows = np.array([self.row_of[name] for name in names if name in self.row_of], np.int64)
+        again: list[int] = rows[(known.labels.open & (known.lots >= RESERVED))[rows]].tolist()
+        return again
 
     def rows_without_file(self) -> int:
         """Return how many rows of the tables are about none of the images."""
@@ -345,10 +358,17 @@ class Record:
     def remember_given(self) -> None:
         """Let the run read the same table when a command names none. Without a table, it forgets that."""
         table, last = self.top, self.finder.defaults.last
+        self._remember_objects()
         if self.own and (table is None or table.is_file):
             given = None if table is None or table.is_at(last) else table.place
             with suppress(OSError):  # labels can be used where nothing can be written
                 self._places.remember_given(given, self.finder.columns_in(table) if table else {})
+
+    def _remember_objects(self) -> None:
+        """Let the run use these masks or boxes when a command names none."""
+        if self.own and self._loaded is not None and self._loaded.settings.data.objects:
+            with suppress(OSError):  # labels can be used where nothing can be written
+                keep_objects(self._loaded.folder, self._loaded.settings.data, self.settings)
 
     def _remember_written(self, copied: bool = False) -> None:
         if self.top and self.top.can_write and self.path.exists():
