@@ -97,8 +97,8 @@ def drawn(objects: Objects, truth: Truth, count: int, enriched: bool) -> tuple[n
 
 
 def crop(objects: Objects, side: int, row: int) -> tuple[np.ndarray, np.ndarray]:
-    window, inside = objects.around(row, max(side, objects.places[row, 2:4].max()))
-    return read_image(window, 3).transpose(1, 2, 0), inside
+    side = max(side, objects.places[row, 2:4].max())
+    return read_image(objects.around(row, side), 3).transpose(1, 2, 0), objects.marked(row, side)
 
 
 def measured(pixels: np.ndarray, inside: np.ndarray) -> np.ndarray:

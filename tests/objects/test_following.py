@@ -6,6 +6,7 @@ import pytest
 from stopgrad.data.objects.following import followed
 
 CELL, BESIDE = (10, 10, 20, 20, 300), (32, 10, 20, 20, 300)
+SMALL = (24, 10, 6, 6, 30)
 CASES = {
     "the same, in another order": ([CELL, BESIDE], [BESIDE, CELL], None, [1, 0]),
     "moved and grown": ([CELL], [BESIDE, (11, 8, 22, 22, 360)], None, [1]),
@@ -20,7 +21,8 @@ CASES = {
     "only a half is left": ([CELL], [(10, 10, 18, 18, 150)], None, [-1]),
     "merged": ([CELL, BESIDE], [(10, 10, 42, 20, 600)], None, [-1, -1]),
     "merged with a small one": ([CELL], [(10, 10, 26, 20, 360)], [CELL, (30, 12, 6, 12, 60)], [-1]),
-    "grown beside a small one": ([CELL], [(10, 10, 21, 20, 310)], [CELL, (24, 10, 6, 6, 30)], [0]),
+    "grown beside a small one": ([CELL], [(10, 10, 21, 20, 310), SMALL], [CELL, SMALL], [0]),
+    "split, and grown": ([CELL], [(10, 10, 19, 21, 295), SMALL], [CELL], [-1]),
     "lost, and one across it stays": ([CELL], [(11, 11, 20, 20, 280)], [CELL, (11, 11, 20, 20, 280)], [-1]),
     "from a later segmentation": ([CELL], [(11, 11, 20, 20, 280)], [(11, 11, 20, 20, 280)], [0]),
     "two labels for one": ([CELL, (11, 10, 20, 20, 290)], [CELL], None, [0, -1]),

@@ -248,6 +248,15 @@ def test_equal_names_are_paired_by_their_folders_which_are_no_classes():
         found("loose")
 
 
+def test_a_table_as_a_spreadsheet_saves_it():
+    head = "Boxes of 3 May\r\n\r\nFile;Object;X;Y;Width;Height\r\n"
+    rows = f"{head}F0.PNG;4,0;7,2;7;17;17\r\n;;;;;\r\nf00.png;5,0;1;1;5;5\r\n"
+    Path("t.csv").write_bytes(rows.encode("utf-16"))
+    loaded = found("t.csv")
+    assert positions(loaded) == [("f0.png", 4, 7, 7, 17, 17)]
+    assert "--objects also names 1 other image: f00.png" in loaded.found.notes
+
+
 def test_an_empty_mask_is_noted():
     write_study(2)
     save("masks/f1_cp_masks.png", mask(()))

@@ -17,7 +17,7 @@ SIZES = (96, 128)
 
 def with_object_defaults(settings: AdaptSettings) -> AdaptSettings:
     """Fill in the open settings. The frozen vector is left out, since it describes the whole window."""
-    defaults = {"layers": "rings", "trim": NO_BORDER, "focus": NO_BORDER, "detail": "full"}
+    defaults: dict[str, object] = {"layers": "rings", "trim": NO_BORDER, "focus": NO_BORDER, "detail": "full"}
     if not settings.published_share and not settings.published_size:
         defaults |= {"published_share": 0.0}
     return settings.but(

@@ -113,7 +113,7 @@ def find_sources(
     """
     if given:
         return sorted((_find(one, drop_registers) for one in given), key=lambda one: one.is_patches), []
-    found, missing = [], {}
+    found, missing = list[FoundSource](), {}
     for name in (*DEFAULTS, PATCHES)[-2 if smallest else 0 :]:
         if smallest and found:
             break

@@ -10,11 +10,10 @@ from PIL import Image, ImageOps
 from torch import Tensor
 from torch.nn.functional import interpolate, max_pool2d
 
-from stopgrad.data.decoding.decode import UnreadableImage, read_image, shrink_to
-from stopgrad.data.decoding.reading import Reading
+from stopgrad.data.decoding.decode import UnreadableImage, shrink_to
 from stopgrad.data.objects.store import Objects
 from stopgrad.data.sample import in_colour
-from stopgrad.data.sources import FilePart, Part
+from stopgrad.data.sources import Part
 from stopgrad.data.workers.parallel import in_parallel
 
 SMALL = 96
@@ -26,20 +25,24 @@ def pixels_at(part: Part, row: int, side: int) -> Tensor:
     Raises:
         UnreadableImage: if it is damaged. No other image stands in for it.
     """
-    if isinstance(part, FilePart) and isinstance(part.store, Objects):
-        return _close_up(part.store, part.row(row), part.reading, side)
-    return torch.from_numpy(part.decode(row, partial(shrink_to, side)))
+    pixels = torch.from_numpy(part.decode(row, partial(shrink_to, side)))
+    return _close_up(pixels, part.store, part.row(row), side) if isinstance(part.store, Objects) else pixels
 
 
-def _close_up(objects: Objects, row: int, reading: Reading, side: int) -> Tensor:
-    """Return an object with its nearest surroundings, and a line around it. All have about one scale."""
+def _close_up(window: Tensor, objects: Objects, row: int, side: int) -> Tensor:
+    """Return the middle of an object's window, with a line around the object."""
     own = objects.side_of(row)
-    window, inside = objects.around(row, min(own, max(own // 2, 2 * objects.places[row, 2:4].max())))
-    both = torch.from_numpy(
-        np.concatenate([read_image(window, reading), 255 * inside[None].astype(np.uint8)])
-    )
-    both = interpolate(both[None].float(), side, mode="bilinear", antialias=True)[0]
-    pixels, marked = both[:-1].round().to(torch.uint8), (both[-1:] > 127).float()
+    margin = min(0.25, max(0.0, 0.5 - objects.places[row, 2:4].max() / own))
+
+    def middle(square: Tensor) -> Tensor:
+        inner = slice(cut := round(margin * square.shape[1]), square.shape[1] - cut)
+        shown: Tensor = interpolate(
+            square[None, :, inner, inner].float(), side, mode="bilinear", antialias=True
+        )
+        return shown[0]
+
+    pixels = middle(window).round().to(torch.uint8)
+    marked = (middle(torch.from_numpy(objects.marked(row, own))[None]) > 0.5).float()
     rim = (max_pool2d(marked, 3, 1, 1) > marked)[0]
     pixels[:, rim] = torch.tensor([255, 255, 0] if len(pixels) == 3 else [255], dtype=torch.uint8)[:, None]
     return pixels

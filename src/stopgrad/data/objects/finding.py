@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Mapping
-from pathlib import Path
+from pathlib import Path, PureWindowsPath
 
 import numpy as np
 
@@ -45,8 +45,9 @@ def find_objects(
         raise UsageError("--objects: a run from before version 0.3 (data.decoder=1) takes none; adapt again")
     scenes, skipped = _scenes(index, sources, settings)
     kept, key = kept_by_command(), ("objects", str(index.store.root), settings.objects, *scenes.grounds)
-    if (found := kept.get(key)) is None:
-        found = kept[key] = _read(sources, scenes)
+    if key not in kept:
+        kept[key] = _read(sources, scenes), sorted(set(scenes.unknown))
+    found, unknown = kept[key]
     distinct = {scene: _in_order(own) for scene, own in sorted(found.items()) if len(own.names)}
     if not distinct:
         why = "all lie outside their images" if any(own.outside for own in found.values()) else "it has none"
@@ -56,7 +57,9 @@ def find_objects(
     forms[list(distinct)] = objects.forms
     checks = Checks(sides, sides.copy())
     checks.forms, checks.groups = forms[objects.scene], index.checks.groups[objects.scene]
-    return objects, checks, skipped, _notes(found, distinct, scenes)
+    names = [PureWindowsPath(name).name for name in unknown]  # the report may be mailed
+    notes = [f"--objects also names {counted(len(unknown), 'other image')}: {some(names)}"] if unknown else []
+    return objects, checks, skipped, [*notes, *_notes(found, distinct, scenes)]
 
 
 def _scenes(index: FolderIndex, sources: Sources, settings: DataSettings) -> tuple[Scenes, list[Skipped]]:
@@ -103,7 +106,8 @@ def _of_file(file: Path, scene: int, sources: Sources, scenes: Scenes) -> dict[i
     try:
         key, stamp = str(resolved(file)), f"{exact_stamp(file)} {scenes.sides[scene]}"
         if is_kept and str((known := read_cache("objects", key)).pop("version", "")) == stamp:
-            return {scene: Outlines(**known)._replace(outside=int(known["outside"]))}
+            names, boxes, counts, runs, outside = (known[name] for name in Outlines._fields)
+            return {scene: Outlines(names, boxes, counts, runs, int(outside))}
         found: dict[int, Outlines] = sources.format.read(file, scenes, scene)
     except ReadFailure:
         raise

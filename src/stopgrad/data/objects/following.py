@@ -15,6 +15,7 @@ GROWTH = 1.5
 WITHIN = 0.7
 """Share of its box with which a piece lies in that of the whole."""
 Floats = NDArray[np.float64]
+Mask = NDArray[np.bool_]
 
 
 def followed(earlier: Ints, now: Ints, point: float, others: Ints | None = None) -> Ints:
@@ -29,8 +30,8 @@ def followed(earlier: Ints, now: Ints, point: float, others: Ints | None = None)
     wanted, exact = len(earlier), {place: at for at, place in enumerate(map(tuple, now.tolist()))}
     known = set() if others is None else set(map(tuple, others.tolist()))
     places = list(map(tuple, earlier.tolist()))
-    is_known = np.array([place in known for place in places], bool)
     places += sorted(known.difference(places))
+    is_known = np.array([place in known for place in places], bool)
     same = np.array([exact.get(place, -1) for place in places], np.int64)
     if not len(now) or (same[:wanted] >= 0).all():
         return same[:wanted]
@@ -38,34 +39,49 @@ def followed(earlier: Ints, now: Ints, point: float, others: Ints | None = None)
     i, j = old.touching(new)
     shared = old.shared(i, new, j)
     fits = shared >= OVERLAP * (old.size[i] + new.size[j] - shared)
-    found = np.full(len(places), -1)
-    found[i[fits]] = j[fits]
-    # an object that has stayed as it was has no other successor
-    claims = np.where(same >= 0, np.arange(len(places)), -1)
-    claimed = np.r_[same[claims >= 0], j[fits & (same[i] < 0)]]
-    claimant = np.r_[claims[claims >= 0], i[fits & (same[i] < 0)]]
-    of_wanted, of_all = (
-        np.bincount(own, minlength=len(now)) for own in (claimed[claimant < wanted], claimed)
+    fits &= (same[i] < 0) | (same[i] == j)  # an object that has stayed as it was has no other successor
+    successors, predecessors = (
+        np.bincount(i[fits], minlength=len(places)),
+        np.bincount(j[fits], minlength=len(now)),
     )
-    is_sure = np.bincount(i[fits], minlength=len(places)) == 1
-    is_sure[:wanted] &= np.where(is_known, of_all[found[:wanted]], of_wanted[found[:wanted]]) == 1
+    # the places of different segmentations may be the same object, and so are no rivals
+    among_wanted = np.bincount(j[fits & (i < wanted)], minlength=len(now))
+    fits &= (
+        (i < wanted) & (successors[i] == 1) & (np.where(is_known[i], predecessors[j], among_wanted[j]) == 1)
+    )
+    i, j = i[fits], j[fits]
+    before, after = _areas(old, i, new, j)
+    is_sure = np.maximum(before, after) <= GROWTH * np.minimum(before, after)
+    is_sure &= ~_has_further_piece(old, i, new, j, predecessors == 0, is_known[i])
+    is_sure &= ~_has_further_piece(new, j, old, i, (successors == 0) & is_known, is_known[i])
+    found = same[:wanted].copy()
+    found[i[is_sure]] = j[is_sure]
+    return found
 
-    has_areas = (old.area > 0) & (new.area[found] > 0)
-    before, after = (
-        np.where(has_areas, old.area, old.size),
-        np.where(has_areas, new.area[found], new.size[found]),
-    )
-    is_sure &= np.maximum(before, after) <= GROWTH * np.minimum(before, after)
-    # a further piece that makes up for a change of area tells of a split, or of a merger
-    is_piece = (shared >= WITHIN * new.size[j]) & (j != found[i])
-    piece = np.where(has_areas[i] & (new.area[j] > 0), new.area[j], new.size[j])
-    is_sure[i[is_piece & (piece < 2 * (before - after)[i])]] = False
-    owner = np.full(len(now), -1)
-    owner[found[:wanted][is_sure[:wanted]]] = np.flatnonzero(is_sure[:wanted])
-    is_piece = (shared >= WITHIN * old.size[i]) & (owner[j] >= 0) & (owner[j] != i)
-    piece = np.where(has_areas[owner[j]] & (old.area[i] > 0), old.area[i], old.size[i])
-    is_sure[owner[j][is_piece & (piece < 2 * (after - before)[owner[j]])]] = False
-    return np.where(same >= 0, same, np.where(is_sure, found, -1))[:wanted]
+
+def _areas(one: "_Boxes", i: Ints, other: "_Boxes", j: Ints) -> tuple[Floats, Floats]:
+    """Return the areas in each pair: of the outlines if both have one, or else of the boxes."""
+    has_areas = (one.area[i] > 0) & (other.area[j] > 0)
+    return np.where(has_areas, one.area[i], one.size[i]), np.where(has_areas, other.area[j], other.size[j])
+
+
+def _has_further_piece(
+    wholes: "_Boxes", i: Ints, pieces: "_Boxes", j: Ints, is_single: Mask, is_known: Mask
+) -> Mask:
+    """Return for each pair whether its whole holds a second piece, which tells of a split or a merger.
+
+    That piece makes up for the difference of their areas. Where the whole earlier segmentation ``is_known``,
+    it is enough that the piece ``is_single``: nothing in the other segmentation fits it.
+    """
+    pair_of = np.full(len(wholes.size), -1)
+    pair_of[i] = np.arange(len(i))
+    whole, piece = wholes.touching(pieces)
+    whole, piece = whole[pair_of[whole] >= 0], piece[pair_of[whole] >= 0]
+    pair = pair_of[whole]
+    is_inside = (wholes.shared(whole, pieces, piece) >= WITHIN * pieces.size[piece]) & (piece != j[pair])
+    missing = np.subtract(*_areas(wholes, i, pieces, j))[pair]
+    counts = (_areas(wholes, whole, pieces, piece)[1] < 2 * missing) | (is_single[piece] & is_known[pair])
+    return np.isin(np.arange(len(i)), pair[is_inside & counts])
 
 
 def overlapping(earlier: Ints, now: Ints, point: float) -> Ints:

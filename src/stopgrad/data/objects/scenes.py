@@ -1,7 +1,7 @@
 """The images of a folder whose objects are to be read."""
 
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
 from functools import cached_property
 
 from stopgrad.data.files.caches.file_checks import Ints
@@ -18,17 +18,27 @@ Classes = Mapping[tuple[int, str], tuple[str, float | None]]
 
 @dataclass(frozen=True, eq=False)
 class Scenes:
-    """The ``grounds`` of the scenes and their ``sides``, height and width, both by the row in ``files``."""
+    """The ``grounds`` of the scenes and their ``sides``, height and width, both by the row in ``files``.
+
+    ``unknown`` collects the names that `rows` has not found.
+    """
 
     files: Files
     grounds: dict[int, Ground]
     sides: Ints
     settings: DataSettings
+    unknown: list[str] = field(default_factory=list)
 
     @cached_property
     def names(self) -> FileNames:
         """The search for the scenes that a file names."""
         return FileNames(self.files.root, *names_of_images(self.files, list(self.grounds), self.settings))
+
+    def rows(self, names: Sequence[str], lines: Sequence[int]) -> list[int]:
+        """Do `FileNames.rows`."""
+        rows = self.names.rows([name.strip() for name in names], lines)
+        self.unknown.extend(name for name, row in zip(names, rows, strict=True) if row < 0 and name)
+        return rows
 
     def outline(self, scene: int) -> Points:
         """Return the four corners of a scene, in its pixels."""

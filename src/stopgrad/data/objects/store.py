@@ -91,7 +91,7 @@ class Objects(Tiles):
     def open(self, row: int) -> Raster:
         """The window, which is decoded on access. Its pixels are faded around the object."""
         side = self.side_of(row)
-        window, inside = self.around(row, side)
+        window, inside = self.around(row, side), self.marked(row, side)
         if side != self.size:
             window = resampled(window, self.size, self.size, self._nodata)
         if not self.places[row, 2]:
@@ -103,8 +103,8 @@ class Objects(Tiles):
         """Return the side of an object's window, in the pixels of its scene."""
         return max(int(self.sizes[self.scene[row]]), round(_MARGIN * self.places[row, 2:4].max()))
 
-    def around(self, row: int, side: int) -> tuple[Raster, NDArray[np.bool_]]:
-        """Return a square with an object in its middle, and which of its pixels (S, S) are the object.
+    def around(self, row: int, side: int) -> Raster:
+        """Return a square with an object in its middle.
 
         Beyond its edge, the scene is mirrored. Raises `ReadFailure` if it has changed.
         """
@@ -116,10 +116,14 @@ class Objects(Tiles):
             and checksum_of(paths[0], self.files.reading) != self._of_scene[scene]
         ):
             raise ReadFailure(f"{paths[0]}: changed while it was read; try again")
-        across, down = (side - width + 1) // 2, (side - height + 1) // 2
-        inside = np.zeros((side, side), bool)
-        inside[down : down + max(height, 1), across : across + max(width, 1)] = self.inside(row)
-        return Scene(paths, stamps, side).mirrored(x - across, y - down), inside
+        return Scene(paths, stamps, side).mirrored(x - (side - width + 1) // 2, y - (side - height + 1) // 2)
+
+    def marked(self, row: int, side: int) -> NDArray[np.bool_]:
+        """Return which pixels (S, S) of that square are the object."""
+        own, inside = self.inside(row), np.zeros((side, side), bool)
+        across, down = (side - self.places[row, 2:4] + 1) // 2
+        inside[down : down + len(own), across : across + own.shape[1]] = own
+        return inside
 
     def inside(self, row: int) -> NDArray[np.bool_]:
         """Return which pixels of its box belong to an object."""
@@ -202,7 +206,7 @@ class Objects(Tiles):
     def follow(self, names: Iterable[str], others: Iterable[str] = ()) -> dict[str, int]:
         """Return the row of each earlier object that is still one. ``others`` are all of a segmentation."""
         wanted = self._by_scene(names)
-        known, found = self._by_scene(others) if wanted else {}, {}
+        known, found = self._by_scene(others) if wanted else {}, dict[str, int]()
         for scene, own in wanted.items():
             places = np.array(list(known[scene].values())) if scene in known else None
             found |= zip(

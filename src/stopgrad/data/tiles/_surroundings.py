@@ -26,8 +26,8 @@ def surroundings(part: Part, image: int) -> tuple[Tensor, tuple[int, int, int, i
         return None
     row = part.row(image)
     if isinstance(tiles, Objects):
-        side = tiles.side_of(row)
-        window, inside = tiles.around(row, side + 2 * min(side // 4, _WIDEST))
+        side = tiles.side_of(row) + 2 * min(tiles.side_of(row) // 4, _WIDEST)
+        window, inside = tiles.around(row, side), tiles.marked(row, side)
         return torch.from_numpy(read_image(window, part.reading)), torch.from_numpy(inside)
     scene, x, y = int(tiles.scene[row]), int(tiles.x[row]), int(tiles.y[row])
     size, (height, width) = int(tiles.sizes[scene]), tiles.sides[scene].tolist()

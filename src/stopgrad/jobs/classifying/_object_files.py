@@ -7,7 +7,7 @@ from typing import Any
 
 import numpy as np
 
-from stopgrad.data.files.storage import Place, check_writable, resolved
+from stopgrad.data.files.storage import Place, check_writable, relative, resolved
 from stopgrad.data.finding.folder_files import NO_INPUT
 from stopgrad.data.objects.formats import masks, tables, yolo
 from stopgrad.data.objects.store import Objects
@@ -27,7 +27,7 @@ def folder_for(table: Place) -> Place:
 def check_objects(table: Place, objects: Objects) -> None:
     """Raise `UsageError` now if the results would replace what the objects were read from."""
     own = {resolved(file) for file in objects.sources.files}
-    if resolved(table) in own or any(resolved(folder_for(table)) in file.parents for file in own):
+    if resolved(table) in own or any(relative(file, folder_for(table)) for file in own):
         raise UsageError(f"--out {table}: this would replace the files of --objects; choose another name")
     if objects.sources.format is not tables:
         check_writable(folder_for(table) / "objects")
@@ -70,7 +70,7 @@ def _files(
             values, sides = [value_of[columns["class"][at]] for at in own], objects.sides[scene].tolist()
             write = partial(masks.write, objects.outlines(rows[own]), values, sides, palette)
             yield f"{objects.files.paths[scene]}_classes.tif", write
-        legend = {"value": list(value_of.values()), "class": names}
+        legend: dict[str, Sequence[object]] = {"value": list(value_of.values()), "class": names}
         yield "classes.csv", partial(write_table, columns=legend)
         return
     keys = (

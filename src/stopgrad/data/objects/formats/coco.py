@@ -38,7 +38,7 @@ def read(file: Path, scenes: Scenes, _: int) -> dict[int, Outlines]:
 
 def _scenes_by_id(content: Any, scenes: Scenes) -> dict[object, int]:
     images = content["images"]
-    rows = scenes.names.rows([image["file_name"] for image in images], range(1, len(images) + 1))
+    rows = scenes.rows([image["file_name"] for image in images], range(1, len(images) + 1))
     for image, scene in zip(images, rows, strict=True):
         if scene >= 0 and image.get("height") and image.get("width"):
             scenes.check_size(scene, float(image["height"]), float(image["width"]))

@@ -1,5 +1,6 @@
 """Tables with a point, a box or a polygon in each row. Their columns are found as for the labels of tiles."""
 
+import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from functools import partial
@@ -41,7 +42,7 @@ def read(file: Path, scenes: Scenes, scene: int) -> dict[int, Outlines]:
     owners = np.full(len(lines), scene)
     if named is not None:
         line_of = dict(zip(cells["file"], lines, strict=True))
-        row_of = dict(zip(line_of, scenes.names.rows(list(line_of), list(line_of.values())), strict=True))
+        row_of = dict(zip(line_of, scenes.rows(list(line_of), list(line_of.values())), strict=True))
         owners = np.array([row_of[name] for name in cells["file"]], np.int64)
     is_placed = [any(own) for own in zip(*(cells[role] for role in positions.places), strict=True)]
     if nameless := [
@@ -106,7 +107,9 @@ def _columns(
 def _ids(cells: dict[str, list[str]], used: list[int], owners: np.ndarray) -> list[str]:
     """Return the user's ids, if a column has one for each object of a scene. scikit-image calls it label."""
     for key in (key for key in (*OBJECT_IDS, "id", "label") if key in cells):
-        ids = [cells[key][at] for at in used]
+        ids = [
+            re.sub(r"(?<=\d)[.,]0$", "", cells[key][at]) for at in used
+        ]  # as pandas writes them beside NaN
         are_distinct = len(set(zip(owners[used].tolist(), ids, strict=True))) == len(ids)
         if (
             all(ids)
