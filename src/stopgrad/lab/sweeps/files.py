@@ -96,7 +96,7 @@ def _content(part: Part, i: int) -> bytes:
 def _of_data_set(data: DataSettings) -> str | None:
     """Archives and shards are large and seldom edited, so their names and sizes must do."""
     if (place := path_of(data)) is None or not (path := Path(place).expanduser()).exists():
-        return data.dir and str(data.dir)  # a pattern of shards, or a URL
+        return None if data.dir is None else str(data.dir)  # a pattern of shards, or a URL
     files = sorted(file for file in path.rglob("*") if file.is_file()) if path.is_dir() else [path]
     sizes = (os.fsencode(f"{file.relative_to(path).as_posix()} {file.stat().st_size}") for file in files)
     return f"{len(files)} files, {_joined(sizes)}"

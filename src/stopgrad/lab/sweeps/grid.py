@@ -206,15 +206,13 @@ def _check_start(settings: RunSettings, images: int, name: str) -> None:
 
 def _trial(settings: RunSettings, files: Files) -> Trial:
     """Return the trial of the first seed. Its settings are complete, so its worker chooses no default."""
-    places = places_in(settings)
+    places, views = places_in(settings), [settings.views] if isinstance(settings.views, Own) else []
     return Trial(
         "training",
         _with(settings.model_dump(mode="json"), {**places, "seed": 1}),
         images=files.images(settings.data),
         files={path: files.digest(place) for path, place in places.items()},
-        code=packed(
-            [*settings.own_parts.values(), *(own for own in [settings.views] if isinstance(own, Own))]
-        ),
+        code=packed([*settings.own_parts.values(), *views]),
     )
 
 
