@@ -253,6 +253,7 @@ def test_the_plan_trains_and_writes_nothing(stopgrad, made_up, monkeypatch):
         (("--vary", "seed=1,2"), "use --seeds"),
         (("--vary", "predictor.epss=1,2"), "predictor.epss"),
         (("--vary", "epoch=1,2"), "epochs"),
+        (("--set", "optimizer.lr=0.1,0.2"), "write --vary optimizer.lr=0.1,0.2"),
         (("--set", "seed=1"), "--seeds"),
         (("--set", "method=byol"), "--method"),
         (("--set", "data.limit=20"), "--batch-size 16"),

@@ -1,5 +1,7 @@
 """`stopgrad sweep`: train a grid of methods, settings and seeds."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -109,7 +111,7 @@ def sweep(
     """
     changes = flags.settings_of(locals())
     check_paths(data=None if data_dir else data)
-    with at_work(quiet, only="pretraining"):
+    with at_work(quiet, only="pretraining"), _with_advice(sets or []):
         from stopgrad.config.schema import RunSettings
         from stopgrad.lab.sweeps.job import sweep as job
 
@@ -130,6 +132,18 @@ def sweep(
         _print(result)
     if result.get("failed"):
         raise typer.Exit(1)
+
+
+@contextmanager
+def _with_advice(sets: list[str]) -> Iterator[None]:
+    """Point to ``--vary`` if a setting has refused a list of values."""
+    try:
+        yield
+    except UsageError as error:
+        for text in sets:
+            if "," in text and str(error).startswith(f"{text.partition('=')[0]}:"):
+                raise UsageError(f"{error}; to train with each value, write --vary {text}") from None
+        raise
 
 
 def _axes(texts: list[str]) -> dict[str, list[Any]]:

@@ -45,7 +45,7 @@ def origins(
         if final[path] != resolved.get(path):
             return MACHINE
         if final[path] != layers.get(path):
-            return "the rule 'ignore'" if path.startswith("views") else "the teacher's weights"
+            return "the rule 'ignore'" if path.startswith("views") else "the teacher's network"
         origin = found.get(path, DEFAULT)
         is_unsaid = origin == f"the method {request.method}" and path not in said and path not in chosen
         return DEFAULT if is_unsaid and not path.endswith(("kind", "pairing", "final_bn")) else origin

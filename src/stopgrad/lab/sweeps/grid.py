@@ -131,6 +131,7 @@ class Grid:
     def further_differences(self) -> list[str]:
         """Return the settings that differ between variants, but are neither varied nor a method's."""
         varied = {path for variant in self.sweep.variants for path in variant.values}
+        varied |= {"views"} if "ignore" in varied else set()
         known = tuple(f"{path}." for path in (*varied, *AXES, "terms", "method", "projector.final_bn"))
         each = [leaves(settings.model_dump(mode="json")) for settings in self.settings]
         paths = dict.fromkeys(path for own in each for path in own if not f"{path}.".startswith(known))
@@ -207,20 +208,21 @@ def _check_start(settings: RunSettings, images: int, name: str) -> None:
 def _trial(settings: RunSettings, files: Files) -> Trial:
     """Return the trial of the first seed. Its settings are complete, so its worker chooses no default."""
     places, views = places_in(settings), [settings.views] if isinstance(settings.views, Own) else []
+    folder = {} if folder_of(settings.data) is None else {"data.name": "folder"}  # `images` tell which
     return Trial(
         "training",
         _with(settings.model_dump(mode="json"), {**places, "seed": 1}),
         images=files.images(settings.data),
-        files={path: files.digest(place) for path, place in places.items()},
+        files={**folder, **{path: files.digest(place) for path, place in places.items()}},
         code=packed([*settings.own_parts.values(), *views]),
     )
 
 
 def _anywhere(settings: RunSettings) -> RunSettings:
-    """Return settings that work in any working directory, and whose trial is found after a move."""
+    """Return settings that work in any working directory."""
     data = settings.data.but(download=False)  # the survey has done it
     if (folder := folder_of(data)) is not None:
-        data = data.but(name="folder", dir=folder) if isinstance(folder, os.PathLike) else data
+        data = data.but(name=str(folder), dir=None)
     elif (path := path_of(data)) is not None:
         data = with_path(data, os.path.abspath(os.path.expanduser(path)))
     return settings.but(data=data)
