@@ -14,7 +14,7 @@ class Comparison(NamedTuple):
     """What the report and the command line show.
 
     Attributes:
-        outcome: for the run's encoder, by the 95 % interval; None without labels, or if it is not ``leading``.
+        outcome: for the run's encoder, by the 95 % interval; None without labels, or if not ``leading``.
         says: on which images the two were compared, and the difference.
         rows: for each of the two its name, score, image size and speed, under the headings ``head``.
         leading: whether the difference is stated on the first screen.
