@@ -1,10 +1,13 @@
 """Leave the state of the program that calls this library as it was."""
 
+import hashlib
 import logging
+import random
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, nullcontext
 from contextvars import ContextVar
 
+import numpy as np
 import torch
 
 _AT_END: ContextVar[ExitStack | None] = ContextVar("at_end", default=None)
@@ -44,6 +47,26 @@ def state_kept() -> Iterator[None]:
         if logger.level != level:
             logger.setLevel(level)
         logger.handlers = handlers
+
+
+@contextmanager
+def generators_kept() -> Iterator[None]:
+    """Restore the global generators of torch on the CPU, of NumPy and of Python."""
+    states = torch.get_rng_state(), np.random.get_state(), random.getstate()  # noqa: NPY002
+    try:
+        yield
+    finally:
+        torch.set_rng_state(states[0])
+        np.random.set_state(states[1])  # noqa: NPY002
+        random.setstate(states[2])
+
+
+def seed_generators(*numbers: int) -> None:
+    """Seed these three generators from some numbers, for a user's code. Each gets another seed."""
+    digest = hashlib.blake2s(repr(numbers).encode()).digest()
+    torch.default_generator.manual_seed(int.from_bytes(digest[:4]))
+    np.random.seed(int.from_bytes(digest[4:8]))  # noqa: NPY002
+    random.seed(digest[8:16])
 
 
 def seed_device(device: torch.device, seed: int) -> None:

@@ -26,14 +26,15 @@ OF_EVERY_MODULE = frozenset(vars(nn.Module()))
 GROWING = {"append", "extend", "add", "update", "clear"}
 
 
-def source_hash(code: object) -> str:
-    """Return the first 16 digits of a SHA-256 of ``code``.
+def source_hash(code: object, *more: object) -> str:
+    """Return the first 16 digits of a SHA-256 of ``code``, and of any ``more``.
 
     >>> source_hash(lambda z: 2 * z) == source_hash(lambda z: 2 * z) != source_hash(lambda z: 3 * z)
     True
     """
     package = str(getattr(code.func if isinstance(code, partial) else code, "__module__", ""))
-    return hashlib.sha256(_Reader(package.partition(".")[0]).text(code).encode()).hexdigest()[:16]
+    text = "".join(map(_Reader(package.partition(".")[0]).text, (code, *more)))
+    return hashlib.sha256(text.encode()).hexdigest()[:16]
 
 
 class _Reader:

@@ -12,7 +12,9 @@ from stopgrad.config.layers import section
 from stopgrad.config.parse import merge
 from stopgrad.config.schema import RunSettings, validate
 from stopgrad.data.invariances import ignoring, keeping, read_ignored
+from stopgrad.data.own_views import OwnViews
 from stopgrad.data.sources import DataSettings
+from stopgrad.data.views import Views
 from stopgrad.errors import UsageError
 from stopgrad.networks import stages
 from stopgrad.networks.encoders import CIFAR_STEMS
@@ -58,7 +60,9 @@ def settings_for(
         "self_training": {"fast_decode": False},
         "work": work,
         "data": data.model_dump(mode="json"),
-        "views": "mild-unflipped" if isinstance(teacher, AdaptSettings) else teacher.model_dump()["views"],
+        "views": "mild-unflipped"
+        if isinstance(teacher, AdaptSettings) or isinstance(teacher.views, OwnViews)
+        else teacher.model_dump()["views"],
         "projector": {},
         "optimizer": {"name": "muon", "lr": 3e-3, "momentum": 0.95, "weight_decay": 0.05},
         "schedule": {},
@@ -80,7 +84,7 @@ def settings_for(
     settings = validate(merge(merge(common, network), own))
     names = read_ignored(changes["ignore"]) if "ignore" in changes else set(ignored).difference(dropped)
     if "views" not in changes:
-        if not isinstance(settings.views, str):  # they have the teacher's size
+        if isinstance(settings.views, Views):  # they have the teacher's size
             settings = settings.but(views=settings.views.at_size(settings.view_size))
         # the images are loaded as the encoder frames them, and any --ignore replaces the run's symmetries
         views = keeping(

@@ -15,15 +15,21 @@ from stopgrad._utils.own_names import OWN, is_reference, own_parts
 from stopgrad.config.messages import describe, shortened
 from stopgrad.config.parse import merge
 from stopgrad.config.schema import OPTIONS
+from stopgrad.data.own_views import OwnViews
 from stopgrad.errors import UsageError
-from stopgrad.methods.catalog import CATALOG, is_own
+from stopgrad.methods.catalog import CATALOG
 from stopgrad.methods.distances import OwnDistance
 from stopgrad.methods.method import Method
 from stopgrad.methods.own_target import OwnTarget
 from stopgrad.methods.predictors import OwnPredictor
 from stopgrad.methods.terms import Term, by_name
 
-OPEN: dict[str, type[Own]] = {"target": OwnTarget, "predictor": OwnPredictor, "distance": OwnDistance}
+OPEN: dict[str, type[Own]] = {
+    "target": OwnTarget,
+    "predictor": OwnPredictor,
+    "distance": OwnDistance,
+    "views": OwnViews,
+}
 """The settings whose value may be the user's code, beside the terms."""
 
 
@@ -57,13 +63,22 @@ def check_passed(settings: Mapping[str, Any], changes: Mapping[str, Any], source
     for path, part in own_parts(settings).items():
         what = f"{source} has your own {part.get('code')} as {path}"
         if path not in passed:
-            how = f"add --method {method}" if is_own(method) and method != OWN else "give it again"
+            is_in_file = is_reference(method) and path != "views"
+            how = f"add --method {method}" if is_in_file else "give it again"
             raise UsageError(f"{what}, and no file of a run holds code; {how}")
         if passed[path].get("sha256") != part.get("sha256"):
             raise UsageError(
                 f"{what}, whose code has changed ({part.get('sha256')} then, {passed[path].get('sha256')} "
                 "now); undo the change, or start a new run"
             )
+
+
+def own_views(settings: Mapping[str, Any]) -> OwnViews:
+    """Return the user's views with their options; `UsageError` for a wrong one."""
+    try:
+        return OwnViews.model_validate(settings)
+    except ValidationError as error:
+        raise UsageError(f"views: {describe(error, OwnViews)}") from None
 
 
 def method_in(reference: str) -> Method:

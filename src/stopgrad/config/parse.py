@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from stopgrad._utils.frozen import named
+from stopgrad._utils.own_names import is_reference
 from stopgrad._utils.paths import local_input
 from stopgrad._utils.yaml_files import MOST_DEPTH, parse_yaml, read_mapping
 from stopgrad.errors import UsageError
@@ -25,10 +26,12 @@ def merge(base: Mapping[str, Any], changes: Mapping[str, Any]) -> dict[str, Any]
     merged = dict(base)
     for key, value in changes.items():
         old = merged.get(key)
-        if key in NAMED:
+        if key in NAMED or (key == "views" and is_reference(old) and isinstance(value, Mapping)):
             old, value = named(old), named(value)
         if isinstance(old, Mapping) and isinstance(value, Mapping):
             other_kind = any(tag in old and value.get(tag, old[tag]) != old[tag] for tag in ("kind", "code"))
+            if key == "views":  # ours have no kind
+                other_kind |= ("first" in old and "code" in value) or ("code" in old and "first" in value)
             merged[key] = dict(value) if other_kind else merge(old, value)
         else:
             merged[key] = value

@@ -213,6 +213,20 @@ FOR_FIRST_STAGES = merge(_OWN_IMAGES, {
     ),
 })  # fmt: skip
 
+SAMPLES = "samples"
+# For a user's own encoder and views, on inputs that are no images. No view_size applies to them.
+OF_SAMPLES: dict[str, Any] = {
+    "view_size": 4,
+    "projector": {"hidden": (256,), "out": 64},
+    "predictor": {"mlp": {"hidden": 256}},
+    "target": {"ema": {"tau": 0.99}},
+    "optimizer": {"name": "adamw", "lr": 0.002, "weight_decay": 0.01},
+    "schedule": {"warmup_epochs": 2},
+    "epochs": 50,
+    "batch_size": 64,
+    "evaluation": {"every": 5},
+}
+
 # What release 0.5 called one-core. Its runs and the stored table of methods name it.
 FIRST_ONE_CORE: dict[str, Any] = {
     "data": {"image_size": 32},
@@ -470,6 +484,7 @@ RECIPES: dict[str, dict[str, Any]] = {
     CONTINUE: FOR_WEIGHTS,
     ONE_CORE: FOR_ONE_CORE,
     ONE_GPU: FOR_ONE_GPU,
+    SAMPLES: OF_SAMPLES,
     "one-core-0.5": FIRST_ONE_CORE,
     "directpred": DIRECTPRED,
     "directpred-60": DIRECTPRED_60,

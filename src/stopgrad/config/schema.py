@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from typing import Annotated, Any, Literal, Self
 
 import yaml
-from pydantic import Field, ValidationError, model_validator
+from pydantic import Field, ValidationError, field_validator, model_validator
 
 from stopgrad._utils.frozen import Frozen
 from stopgrad._utils.own import Own
@@ -14,6 +14,7 @@ from stopgrad.config.flags import Compile, Device, OnCollapse, Precision
 from stopgrad.config.messages import describe
 from stopgrad.config.optimizer import OptimizerSettings, ScheduleSettings
 from stopgrad.config.parse import merge
+from stopgrad.data.own_views import OwnViews
 from stopgrad.data.sources import DataSettings
 from stopgrad.data.views import Views, preset
 from stopgrad.errors import UsageError
@@ -125,12 +126,12 @@ class RunSettings(StoredSettings):
     machine does within --time, or in 15 minutes."""
     data: DataSettings = DataSettings()
     """Which images to learn from."""
-    views: str | Views
+    views: str | Views | OwnViews
     """How training images are changed at random: digits, mild, mild-unflipped, mild-turned, middle,
     middle-unflipped, middle-turned, moderate, reduced (moderate at three quarters of view_size), simclr-32,
     simclr-96, simclr-96-strong, byol-224, or a full list of operations. The papers' recipes use
     directpred-32, directpred-96, isoloss-32, isoloss-96, raft-96, zhang2022-32, solo-learn-32 and
-    solo-learn-96."""
+    solo-learn-96. FILE.py:NAME is your own function."""
     view_size: int = Field(ge=4)
     """Width and height in pixels of the images given to the encoder. Smaller images are faster."""
     view_scale: float = Field(1.0, ge=0.25, le=1)
@@ -189,6 +190,14 @@ class RunSettings(StoredSettings):
     frozen_stages: int = Field(0, ge=0, lt=STAGES)
     """Number of a ResNet's first stages whose weights are not trained, with the layers before them. Their
     batch normalisation still adapts to the images. Steps are then faster, and trained weights forget less."""
+
+    @field_validator("views", mode="before")
+    @classmethod
+    def _own_views(cls, views: Any) -> Any:
+        """Tell the user's views from a list of ours, so that an error is about the right kind."""
+        if not isinstance(views, Mapping):
+            return views
+        return (OwnViews if "sha256" in views else Views).model_validate(views)
 
     @model_validator(mode="after")
     def _whole(self) -> Self:
@@ -286,7 +295,9 @@ class RunSettings(StoredSettings):
         return self.evaluation.control and not self.has_start
 
     def make_views(self) -> Views:
-        """The augmentations of both views."""
+        """Our augmentations of both views; none if the user has views of their own."""
+        if isinstance(self.views, OwnViews):
+            return Views(first=(), second=(), size=self.view_size)
         if not isinstance(self.views, str):
             return self.views
         views = preset(self.views, round(self.view_scale * self.view_size))

@@ -12,8 +12,9 @@ from stopgrad.data.decoding.choose_reading import FileContents, settle
 from stopgrad.data.files.caches.file_checks import Checks, Ints
 from stopgrad.data.files.caches.resized_images import Shrunk, limit
 from stopgrad.data.files.stores import Store
+from stopgrad.data.in_memory.samples import Samples
 from stopgrad.data.objects.store import Objects
-from stopgrad.data.parts import FilePart, Part, load_parts, loaded_side
+from stopgrad.data.parts import FilePart, Part, SamplePart, load_parts, loaded_side
 from stopgrad.data.settings import DataSettings, fit_of
 from stopgrad.data.skipped import Skipped, summarise
 from stopgrad.data.splits.partition import PARTS
@@ -129,6 +130,8 @@ class Found:
 
     def settled(self, settings: DataSettings) -> "Found":
         """Decide how the images are read, see `settle`, and skip those that cannot be read so."""
+        if isinstance(self.store, Samples):
+            return self
         contents = settle(self.store, self.checks, np.concatenate(list(self.rows.values())), settings)
         if isinstance(self.store, Tiles) and self.store.pixel_size != settings.pixel_size:
             contents = replace(contents, decided={**contents.decided, "pixel_size": self.store.pixel_size})
@@ -195,6 +198,8 @@ def build_parts(
 
     ``label`` has the class of each row of the store.
     """
+    if isinstance(found.store, Samples):
+        return {name: _samples(found, found.store, own, label) for name, own in rows.items()}
     everything = np.concatenate(list(rows.values()))
     shape = _shape_in_memory(found, everything, settings) if in_memory else None
     needs_order = isinstance(found.store, Tiles) and found.store.needs_order
@@ -220,6 +225,12 @@ def never_kept(found: Found, rows: Ints, settings: DataSettings) -> FilePart:
     """Return the ``rows`` if a training would keep them neither in memory nor in the cache, else none."""
     kept = _cache(found, rows, settings) is not None or _shape_in_memory(found, rows, settings) is not None
     return _files(found, rows[:0] if kept else rows, None, settings, None)
+
+
+def _samples(found: Found, store: Samples, rows: Ints, label: Ints | None) -> SamplePart:
+    labels = None if label is None else torch.from_numpy(label[rows])
+    groups = None if found.group is None else torch.from_numpy(found.units[rows])
+    return SamplePart(store.values[rows], labels, list(map(store.name, rows.tolist())), groups=groups)
 
 
 def _files(

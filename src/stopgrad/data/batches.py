@@ -5,6 +5,7 @@ Legend: B images in this rank's share of a batch, V views, C channels, S view si
 
 import itertools
 import math
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from functools import partial
@@ -18,8 +19,12 @@ from torch.utils.data import default_collate
 from stopgrad._utils.devices import send
 from stopgrad._utils.resize import PLAIN, Resize, resize_square
 from stopgrad.data.loaders import Loader, read_once, workers_for
+from stopgrad.data.own_views import CalledViews
+from stopgrad.data.parts import SamplePart
 from stopgrad.data.sources import Part
 from stopgrad.data.views import Views, evaluation_view, scaled
+from stopgrad.data.workers import processes
+from stopgrad.data.workers.parallel import own_processors
 from stopgrad.errors import UsageError
 
 #: views of several small batches are made together, up to this many bytes
@@ -40,13 +45,83 @@ class Batch:
     labels: Tensor | None
 
 
-class Batches:
-    """Batches of a training run, for one rank.
+class Order(ABC):
+    """Which inputs one rank gets in which batch.
 
-    Each epoch shuffles the images anew, in an order that depends only on ``seed`` and the epoch. If images
-    must be read nearly in order (``Store.near``), only groups of that many neighbours are shuffled. Images
-    that do not fill the last batch are left out of that epoch. Every rank takes a contiguous share of each
-    batch. Together, the shares are the batch of a run with one process.
+    Each epoch shuffles them anew, in an order that depends only on ``seed`` and the epoch. If images must be
+    read nearly in order (``Store.near``), only groups of that many neighbours are shuffled. Images that do
+    not fill the last batch are left out of that epoch. Every rank takes a contiguous share of each batch.
+    Together, the shares are the batch of a run with one process.
+
+    Raises:
+        UsageError: if the part has fewer images than a batch, or ``world`` does not divide the batch.
+    """
+
+    def __init__(
+        self, part: Part, batch_size: int, seed: int, rank: int, world: int, device: torch.device | str
+    ) -> None:
+        if batch_size < 1 or batch_size % world:
+            raise UsageError(f"batch_size {batch_size}: must be a positive multiple of the {world} processes")
+        if batch_size > len(part):
+            fits = max(world, 2 ** int(math.log2(len(part))) // world * world)
+            raise UsageError(
+                f"batch_size {batch_size}: there are only {len(part)} images to train on; "
+                f"--batch-size {fits} works"
+            )
+        self.part, self.batch_size, self.seed, self.device = part, batch_size, seed, torch.device(device)
+        self._near = part.store.near
+        self._share = slice(rank * batch_size // world, (rank + 1) * batch_size // world)
+
+    def __len__(self) -> int:
+        """Number of batches per epoch."""
+        return len(self.part) // self.batch_size
+
+    def order(self, epoch: int) -> Tensor:
+        """Image indices of this rank in ``epoch``: int64 (batches, B)."""
+        # NumPy guarantees that the numbers of RandomState never change
+        random = np.random.RandomState(np.random.MT19937(np.random.SeedSequence([self.seed % 2**64, epoch])))
+        order = torch.from_numpy(_shuffled(random, len(self.part), self._near))
+        return order[: len(self) * self.batch_size].view(len(self), self.batch_size)[:, self._share]
+
+    @abstractmethod
+    def epoch(self, epoch: int, start: int = 0) -> Iterator[Batch]:
+        """Yield the batches of ``epoch`` from number ``start`` on. Skipping the earlier ones is free."""
+
+    @abstractmethod
+    def close(self) -> None:
+        """Stop the worker processes. The next epoch starts them again."""
+
+    def _labels(self, index: Tensor) -> Tensor | None:
+        return None if self.part.labels is None else send(self.part.labels[index], self.device)
+
+
+class CalledBatches(Order):
+    """Batches of a user's own views, which worker processes make. The arguments are those of `Batches`."""
+
+    def __init__(
+        self, part: Part, views: CalledViews, batch_size: int, *, seed: int, rank: int = 0, world: int = 1,
+        device: torch.device | str = "cpu", workers: int | None = None, count: int = 2,
+    ) -> None:  # fmt: skip
+        super().__init__(part, batch_size, seed, rank, world, device)
+        read = partial(_called, part, views, seed, count)
+        # threads would share the global generators, and processes would each repeat the code's own one
+        in_workers = views.repeats and processes.can_start(read)
+        workers = (own_processors() if workers is None else workers) if in_workers else 0
+        self._loader = Loader(read, part, workers, self.device.type == "cuda")
+
+    def epoch(self, epoch: int, start: int = 0) -> Iterator[Batch]:
+        """See `Order.epoch`."""
+        order = self.order(epoch)[start:]
+        for index, views in zip(order, self._loader((epoch, row.tolist()) for row in order), strict=True):
+            yield Batch(index, send(views, self.device).unbind(), self._labels(index))
+
+    def close(self) -> None:
+        """See `Order.close`."""
+        self._loader.close()
+
+
+class Batches(Order):
+    """Batches of our views, for one rank.
 
     Args:
         part: training images, in memory or in files.
@@ -60,9 +135,6 @@ class Batches:
         map_views: works like the built-in ``map``, and may make the views of images in memory in parallel.
         count: V, views per image. The first two are the same, bit for bit, for any ``count``.
         room: images in memory are copied to the device if they have at most this many bytes.
-
-    Raises:
-        UsageError: if the part has fewer images than a batch, or ``world`` does not divide the batch.
     """
 
     def __init__(
@@ -80,22 +152,12 @@ class Batches:
         count: int = 2,
         room: float = 0,
     ) -> None:
-        if batch_size < 1 or batch_size % world:
-            raise UsageError(f"batch_size {batch_size}: must be a positive multiple of the {world} processes")
-        if batch_size > len(part):
-            fits = max(world, 2 ** int(math.log2(len(part))) // world * world)
-            raise UsageError(
-                f"batch_size {batch_size}: there are only {len(part)} images to train on; "
-                f"--batch-size {fits} works"
-            )
-        self.part, self.views, self.batch_size, self.seed = part, views, batch_size, seed
-        self.device, self._map_views, self._count = torch.device(device), map_views, count
-        self._near = part.store.near
+        super().__init__(part, batch_size, seed, rank, world, device)
+        self.views, self._map_views, self._count = views, map_views, count
         # Files of one size are cropped in batches, which is faster. Earlier runs rounded each crop instead.
         self._whole = part.images is not None or bool(
             part.size and not part.is_stream and not part.reading.pillow_only
         )
-        self._share = slice(rank * batch_size // world, (rank + 1) * batch_size // world)
         if part.images is not None:
             self._resident = part.images.nbytes <= room or self.device.type == "cpu"
             self._images = part.images.to(self.device) if self._resident else part.images
@@ -103,19 +165,8 @@ class Batches:
             read = partial(_stacked, part) if self._whole else partial(_crops, part, views, seed, count)
             self._loader = Loader(read, part, workers_for(part, workers), self.device.type == "cuda")
 
-    def __len__(self) -> int:
-        """Number of batches per epoch."""
-        return len(self.part) // self.batch_size
-
-    def order(self, epoch: int) -> Tensor:
-        """Image indices of this rank in ``epoch``: int64 (batches, B)."""
-        # NumPy guarantees that the numbers of RandomState never change
-        random = np.random.RandomState(np.random.MT19937(np.random.SeedSequence([self.seed % 2**64, epoch])))
-        order = torch.from_numpy(_shuffled(random, len(self.part), self._near))
-        return order[: len(self) * self.batch_size].view(len(self), self.batch_size)[:, self._share]
-
     def epoch(self, epoch: int, start: int = 0) -> Iterator[Batch]:
-        """Yield the batches of ``epoch`` from number ``start`` on. Skipping the earlier ones is free."""
+        """See `Order.epoch`."""
         if self._whole:
             yield from self._from_whole_images(self.order(epoch), epoch, start)
             return
@@ -158,16 +209,13 @@ class Batches:
         return VIEWED_ON_GPU // (pixel * pixels * self._count)
 
     def close(self) -> None:
-        """Stop the worker processes. The next epoch starts them again."""
+        """See `Order.close`."""
         if self.part.images is None:
             self._loader.close()
 
     def _rows_at(self, places: Tensor) -> Tensor:
         """Return the images for entries of `order`. A subclass may show an image at several places."""
         return places
-
-    def _labels(self, index: Tensor) -> Tensor | None:
-        return None if self.part.labels is None else send(self.part.labels[index], self.device)
 
     def _gather(self, index: Tensor) -> Tensor:
         if self._resident:
@@ -201,7 +249,10 @@ def evaluation_batches(
     if part.images is not None:
         for index in torch.arange(len(part)).split(batch_size):
             images = part.images[index[0] : index[-1] + 1].to(device)
-            yield index, evaluation_view(images, size, resize)
+            yield (
+                index,
+                images.clone() if isinstance(part, SamplePart) else evaluation_view(images, size, resize),
+            )
         return
     done = 0
     for images in regrouped(read_once(partial(_squares, part, size, resize), part, workers), batch_size):
@@ -242,3 +293,8 @@ def _crops(part: Part, views: Views, seed: int, count: int, task: tuple[int, lis
         # in a worker it stacks them directly into shared memory
         batch: Tensor = default_collate([crops.cut(part.read(i, crops.shrink)) for i, crops in drawn])
     return batch
+
+
+def _called(part: Part, views: CalledViews, seed: int, count: int, task: tuple[int, list[int]]) -> Tensor:
+    """Return a user's views (V,B,...), for an epoch and the inputs of a batch."""
+    return views.stacked(part, task[1], count, seed, task[0]).contiguous()

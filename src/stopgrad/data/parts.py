@@ -183,9 +183,18 @@ class ArrayPart(_Part):
         """Return a part with only the images ``rows`` (int64), in that order."""
         labels = None if self.labels is None else self.labels[rows]
         groups = None if self.groups is None else self.groups[rows]
-        return ArrayPart(
+        return type(self)(
             self.images[rows], labels, [self.ids[i] for i in rows.tolist()], self.damaged, groups
         )
+
+
+class SamplePart(ArrayPart):
+    """Inputs that are no images: ``images`` is float32 (N, *), and reaches the encoder as it is."""
+
+    @property
+    def channels(self) -> int:
+        """One, whatever the shape."""
+        return 1
 
 
 @dataclass

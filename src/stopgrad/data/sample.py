@@ -17,7 +17,9 @@ from torch.nn.functional import interpolate, pad
 from stopgrad._utils.files import whole_file
 from stopgrad._utils.resize import Resize
 from stopgrad.data.decoding.decode import shrink_to
-from stopgrad.data.parts import fixed_permutation
+from stopgrad.data.drawings import drawings
+from stopgrad.data.own_views import AnyViews, CalledViews
+from stopgrad.data.parts import SamplePart, fixed_permutation
 from stopgrad.data.sources import Dataset
 from stopgrad.data.views import Views, evaluation_view
 
@@ -34,31 +36,50 @@ class ViewSample:
 
     images: Tensor
     views: tuple[Tensor, ...]
+    samples: Tensor | None = None
+    """The inputs (N, *), if the images are drawings of them."""
 
     @classmethod
-    def of(cls, dataset: Dataset, views: Views, resize: Resize, seed: int) -> "ViewSample":
+    def of(cls, dataset: Dataset, views: AnyViews, resize: Resize, seed: int) -> "ViewSample":
         """Read a fixed choice of the training images; of the validation images for a stream."""
         part, images, crops = dataset.train, [], []
         if part.is_stream:
             part = dataset.val
         rows = fixed_permutation(len(part))[:IMAGES]
+        shown = None
+        if isinstance(views, CalledViews):
+            shown = views.stacked(part, rows[:COLUMNS].tolist(), 2, seed, 0)
+            if isinstance(part, SamplePart):
+                return cls._of_samples(part.images[rows], shown)
         with part.read_ahead(rows.tolist()):
             for place, row in enumerate(rows.tolist()):
                 image = part.read(row, partial(shrink_to, views.size))
                 images.append(evaluation_view(image[None], views.size, resize))
-                if place < COLUMNS:
+                if place < COLUMNS and isinstance(views, Views):
                     crops.append(views.crops(row, seed=seed, epoch=0).cut(image))
-        return cls(torch.cat(images), views.finish(torch.stack(crops), rows[:COLUMNS], seed=seed, epoch=0))
+        if isinstance(views, Views):
+            shown = torch.stack(views.finish(torch.stack(crops), rows[:COLUMNS], seed=seed, epoch=0))
+        return cls(torch.cat(images), () if shown is None else shown.clamp(0, 1).unbind())
+
+    @classmethod
+    def _of_samples(cls, samples: Tensor, views: Tensor) -> "ViewSample":
+        """Draw inputs (N, *) that are no images, and views (2, COLUMNS, *), on one scale if they can."""
+        whole, views = drawings(samples[:, None], LARGEST)[:, 0], views.transpose(0, 1)
+        if views.shape[2:] != samples.shape[1:]:
+            return cls(whole, drawings(views, LARGEST).unbind(1), samples)
+        first, *drawn = drawings(torch.cat([samples[:COLUMNS, None], views], dim=1), LARGEST).unbind(1)
+        return cls(torch.cat([first, whole[COLUMNS:]]), tuple(drawn), samples)
 
     @property
     def facts(self) -> dict[str, Any]:
         """For the doctor: ``blank``, the share of blank images, if these are at least half. Or ``copies``,
         the numbers of ``sampled`` and ``different`` images, if at most a quarter is different."""
         share = float((self.images.std((2, 3)).amax(1) < FAINT).float().mean())
-        if share >= 0.5:
+        if share >= 0.5 and self.samples is None:
             return {"blank": share}
-        rows = self.images.flatten(1)
-        different = int((~(torch.cdist(rows, rows, p=torch.inf) < FAINT).tril(-1).any(1)).sum())
+        rows = (self.images if self.samples is None else self.samples).flatten(1)
+        alike = torch.cdist(rows, rows, p=torch.inf) < (FAINT if self.samples is None else 1e-30)
+        different = int((~alike.tril(-1).any(1)).sum())
         return (
             {"copies": {"sampled": len(rows), "different": different}} if 4 * different <= len(rows) else {}
         )

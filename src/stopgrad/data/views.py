@@ -33,6 +33,7 @@ from stopgrad.data.augment import (
     RandomResizedCrop,
     Solarize,
 )
+from stopgrad.data.parts import ArrayPart
 from stopgrad.errors import UsageError, unknown
 
 _Interpolation = Literal["bilinear", "bicubic"]
@@ -90,6 +91,20 @@ class Views(Frozen):
         """
         _check(images, index, 4)
         return self._chain(view, images, index, seed, epoch, cropped=False)
+
+    def of_part(
+        self,
+        part: ArrayPart,
+        rows: Tensor,
+        which: Sequence[int],
+        *,
+        seed: int,
+        epoch: int,
+        device: torch.device,
+    ) -> list[Tensor]:
+        """Return the views ``which`` of some images in memory, made on the device."""
+        images = part.images[rows].to(device)
+        return [self.view(view, images, rows, seed=seed, epoch=epoch) for view in which]
 
     def crops(self, index: int, *, seed: int, epoch: int, count: int = 2) -> "Crops":
         """Return the crops of the first ``count`` views of one image of any size.

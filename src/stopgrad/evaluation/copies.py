@@ -10,7 +10,7 @@ import torch
 from torch import Tensor
 from torch.nn.functional import interpolate, max_pool2d, normalize
 
-from stopgrad.data.parts import Part
+from stopgrad.data.parts import Part, SamplePart
 from stopgrad.evaluation.passes import read
 
 SIDE, MARGIN = 32, 2
@@ -51,7 +51,7 @@ def count_copies(
             for part, own in ((test, rows), (train, nearest[rows]))
         )
         same = torch.tensor([torch.equal(*pair) for pair in zip(first, second, strict=True)])
-        alike = ~same & (likeness(first, second, device).cpu() > NEAR)
+        alike = ~same & (not isinstance(test, SamplePart) and likeness(first, second, device).cpu() > NEAR)
         exact, near = exact + int(same.sum()), near + int(alike.sum())
         if test.images is None and not (same | alike).any():
             break

@@ -20,9 +20,9 @@ from stopgrad._utils import progress
 from stopgrad._utils.devices import SmallerBatches
 from stopgrad._utils.resize import PLAIN, Resize
 from stopgrad.data.batches import evaluation_batches
-from stopgrad.data.parts import fixed_permutation
+from stopgrad.data.own_views import AnyViews
+from stopgrad.data.parts import SamplePart, fixed_permutation
 from stopgrad.data.sources import ArrayPart, Part
-from stopgrad.data.views import Views
 from stopgrad.diagnostics.submodules import mode
 from stopgrad.evaluation.forward import Forward
 from stopgrad.evaluation.modes import has_modes, last_linear, measure_modes
@@ -108,7 +108,10 @@ class Embedder:
         """
 
         def embed(images: Tensor) -> list[Tensor]:
-            return [*(encoder(images) for encoder in encoders), _shrunk(images)]
+            return [
+                *(encoder(images) for encoder in encoders),
+                images.flatten(1) if isinstance(part, SamplePart) else _shrunk(images),
+            ]
 
         with ExitStack() as evaluating:
             for encoder in encoders:
@@ -126,10 +129,10 @@ class Embedder:
         return self._outputs(network, self._shown(part), len(part))
 
     @torch.no_grad()
-    def view_outputs(self, network: nn.Module, part: ArrayPart, views: Views, number: int) -> Tensor:
+    def view_outputs(self, network: nn.Module, part: ArrayPart, views: AnyViews, number: int) -> Tensor:
         """Return `outputs` for one random view of every image. ``number`` fixes the views."""
         batches = (
-            views.view(number % 2, part.images[rows].to(self.device), rows, seed=0, epoch=number)
+            views.of_part(part, rows, [number % 2], seed=0, epoch=number, device=self.device)[0]
             for rows in self._own(len(part)).split(self.batch_size)
             if len(rows)
         )
@@ -144,10 +147,10 @@ class Embedder:
         with mode(learner, training=False):
             return self.embed(learner, part)
 
-    def two_views(self, part: ArrayPart, views: Views) -> TwoViews:
+    def two_views(self, part: ArrayPart, views: AnyViews) -> TwoViews:
         """Return two augmented views of every image; the same views at every call."""
         pairs = [
-            views(part.images[rows].to(self.device), rows, seed=0, epoch=0)
+            views.of_part(part, rows, (0, 1), seed=0, epoch=0, device=self.device)
             for rows in self._own(len(part)).split(self.batch_size)
             if len(rows)
         ]
@@ -276,7 +279,7 @@ class Measured(NamedTuple):
     quality: Tensor
 
 
-def measure_learner(learner: Learner, embedder: Embedder, part: ArrayPart, views: Views) -> Measured:
+def measure_learner(learner: Learner, embedder: Embedder, part: ArrayPart, views: AnyViews) -> Measured:
     """Measure h, z and p with BN in evaluation mode, and z and p in training mode ("z_train", "p_train").
 
     If the two modes differ, batch normalisation carries the signal. The learner is not changed.
@@ -315,7 +318,7 @@ def same_in_both_modes(learner: Learner, embedder: Embedder, part: ArrayPart) ->
     return torch.equal(trained, embedder.embed_evaluating(learner, two).h)
 
 
-def view_quality(encoder: Encoder, embedder: Embedder, part: ArrayPart, views: Views) -> Tensor:
+def view_quality(encoder: Encoder, embedder: Embedder, part: ArrayPart, views: AnyViews) -> Tensor:
     """Return `stopgrad.diagnostics.quality_by_image` (N,) of the features h of two views, on the CPU.
 
     The views are the same at every call. All processes must call it together.

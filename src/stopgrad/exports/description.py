@@ -44,7 +44,7 @@ def describe(
     raw = RawInput.of(encoder.transform.reading)
     about = {
         "example": example.splitlines(),
-        "encoder": settings.model_dump(exclude={"weights"}),
+        "encoder": settings.model_dump(exclude={"weights"}, exclude_none=True),
         **info,
         "reading": encoder.transform.reading.model_dump(mode="json", exclude_defaults=True),
         KEY: EXPORT.version,

@@ -13,6 +13,7 @@ from stopgrad._utils.devices import reraise_machine_failure
 from stopgrad._utils.resize import PLAIN, Resize, resize_square
 from stopgrad.data.decoding.formats.raster import Values
 from stopgrad.data.decoding.reading import Reading
+from stopgrad.data.in_memory.samples import as_sample
 from stopgrad.data.pictures import pixels_of
 from stopgrad.errors import UsageError, first_line
 from stopgrad.migrations.pickles import completed
@@ -63,6 +64,21 @@ class Transform:
         return (pixels / 255 - mean) / std
 
 
+class AsItIs(Transform):
+    """The transform of an encoder whose inputs are no images."""
+
+    def __call__(self, picture: Any) -> Tensor:
+        """Return an array as a float32 tensor."""
+        return as_sample(picture, "transform")
+
+
+def transform_for(
+    settings: EncoderSettings, size: int, mean: tuple[float, ...], std: tuple[float, ...], reading: Reading
+) -> Transform:
+    """Return the transform of an encoder with these settings."""
+    return (Transform if settings.shape is None else AsItIs)(size, mean, std, settings.resize, reading)
+
+
 class PretrainedEncoder(Encoder):
     """A trained encoder in eval mode, with its ``transform``.
 
@@ -97,7 +113,7 @@ def read_encoder(path: Path, module: nn.Module | None = None) -> PretrainedEncod
         shown = config["pretrained_cfg"]
         channels, size, _ = map(int, shown["input_size"])
         reading = Reading.model_validate(config["stopgrad"].get("reading", {}))
-        transform = Transform(size, tuple(shown["mean"]), tuple(shown["std"]), settings.resize, reading)
+        transform = transform_for(settings, size, tuple(shown["mean"]), tuple(shown["std"]), reading)
     except (KeyError, TypeError, ValueError, ValidationError) as error:
         reason = first_line(error)
         raise UsageError(f"{text}: not the description of an exported encoder ({reason})") from error

@@ -19,7 +19,7 @@ from stopgrad.data.files.storage import Place
 from stopgrad.errors import UsageError, unknown
 from stopgrad.exports import checks
 from stopgrad.exports.description import FILES, FORMATS, Format, describe, not_for_timm
-from stopgrad.exports.encoder import PretrainedEncoder, Transform, read_encoder
+from stopgrad.exports.encoder import PretrainedEncoder, read_encoder, transform_for
 from stopgrad.exports.examples import WITH_STOPGRAD, Example, example_for
 from stopgrad.exports.models import WRITERS
 from stopgrad.exports.raw_input import RawInput
@@ -84,6 +84,11 @@ def export_encoder(
     """
     if format not in FORMATS:
         raise unknown("export format", format, list(FORMATS))
+    if encoder.settings.shape is not None and format != "safetensors":
+        raise UsageError(
+            f"export format '{format}': is for images; give sg.load_encoder(run, model=encoder) to "
+            "torch.export or torch.onnx"
+        )
     obstacle = not_for_timm(encoder.settings)
     if format == "timm" and obstacle:
         others = ", ".join(name for name in FORMATS if name != "timm")
@@ -125,9 +130,7 @@ def _with_transform(encoder: Encoder, info: Mapping[str, Any]) -> PretrainedEnco
     mean, std = (tuple(float(value) for value in info[key]) for key in ("mean", "std"))
     encoder = copy.deepcopy(encoder).to(device="cpu", dtype=torch.float32).requires_grad_(False)
     set_precision(encoder, None)
-    transform = Transform(
-        encoder.image_size, mean, std, encoder.settings.resize, info.get("reading", Reading())
-    )
+    transform = transform_for(encoder.settings, encoder.image_size, mean, std, info.get("reading", Reading()))
     return PretrainedEncoder(encoder, transform)
 
 
@@ -136,7 +139,9 @@ def _random_batch(encoder: PretrainedEncoder, format: Format) -> tuple[Tensor, T
     resize = encoder.settings.resize
     side = resize.before_crop(encoder.image_size) if resize.fit == "crop" else encoder.image_size
     height, width = _untrimmed(side, *resize.trim[:2]), _untrimmed(side, *resize.trim[2:])
-    if format in ("torch", "onnx") and (raw := RawInput.of(encoder.transform.reading)) is not None:
+    if encoder.settings.shape is not None:
+        images = pixels = torch.rand(5, *encoder.settings.shape, generator=torch.Generator().manual_seed(0))
+    elif format in ("torch", "onnx") and (raw := RawInput.of(encoder.transform.reading)) is not None:
         images = raw.random(5, height, width)
         pixels = raw(images).to(torch.uint8)
     else:

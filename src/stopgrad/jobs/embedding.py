@@ -16,9 +16,10 @@ from stopgrad.embedding import pipeline as embedding
 from stopgrad.embedding._result import Embedding
 from stopgrad.embedding.cache import Options
 from stopgrad.embedding.images import ImageSet, PartName
+from stopgrad.embedding.samples import embed_samples
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.vectors import check_suffix
-from stopgrad.jobs.inputs import Data, Inputs, job, with_labels
+from stopgrad.jobs.inputs import Data, Inputs, job, takes_samples, with_labels
 from stopgrad.runs.loading import Layer
 from stopgrad.runs.processes import connect, has_peers
 
@@ -86,8 +87,15 @@ def embed(
     shared = distributed and has_peers(device)
     if shared and out is None:
         raise UsageError("embed: processes that share the work need out, the file that they write")
-    data = with_labels(data, labels, quiet, dir=data_dir, tile=tile, objects=objects)
+    are_samples = takes_samples(run)
+    data = with_labels(data, labels, quiet, are_samples, dir=data_dir, tile=tile, objects=objects)
     path, options = _output(out, thumbnails), Options(layer, precision, fast)
+    if are_samples:
+        if shared or thumbnails or not isinstance(path, Path | None):
+            raise UsageError("embed: inputs that are no images have no thumbnails, shared work or buckets")
+        inputs = Inputs.open(run, data, device=device, model=model, precision=precision, any_inputs=True)
+        with listed_once():
+            return embed_samples(inputs.loaded, inputs.settings, path, part or "all", layer, str(run))
     with listed_once():
         fabric = connect(device, "fp32" if precision == "auto" else precision) if shared else None
         inputs = Inputs.open(

@@ -60,7 +60,7 @@ def export(
         >>> files.model, files.description  # doctest: +SKIP
     """
     local_output(out)
-    inputs = Inputs.open(run, data, device="cpu", model=model, precision=None)
+    inputs = Inputs.open(run, data, device="cpu", model=model, precision=None, any_inputs=True)
     loaded = inputs.loaded
     if format == "timm" and loaded.encoder.settings.name.startswith(ADAPTED):
         command = student_command(Run(loaded.folder.path), str(loaded.folder.path))

@@ -15,6 +15,7 @@ from stopgrad._utils.paths import names_checked
 from stopgrad._utils.progress import display, warn
 from stopgrad.config import flags
 from stopgrad.config.parse import merge
+from stopgrad.config.schema import RunSettings
 from stopgrad.data.finding.data_names import data_name, folder_of
 from stopgrad.data.sources import DataSettings
 from stopgrad.data.sources.in_memory import ImagesLike, as_data, is_settings, labels_in_order
@@ -26,6 +27,7 @@ from stopgrad.labels.record.record import Record
 from stopgrad.networks._given import template_of
 from stopgrad.runs.images import run_data, with_changes
 from stopgrad.runs.loading import LoadedRun, load_run, tell_if_outdone
+from stopgrad.stored.run import Run, RunFolder
 
 if TYPE_CHECKING:
     from stopgrad.runs.fabric import Fabric
@@ -71,13 +73,14 @@ class Inputs:
         cls, run: str | Path, data: Data = None, labels: LabelsLike = None, device: str = "auto", *,
         model: nn.Module | None = None, exact: bool = False,
         precision: flags.Precision | None = "auto", fabric: "Fabric | None" = None, lazily: bool = False,
+        any_inputs: bool = False,
     ) -> "Inputs":  # fmt: skip
         """Open Python objects among the arguments; `UsageError` for a wrong one. The run need not exist yet.
 
-        ``precision``, ``fabric`` and ``lazily`` are as for `load_run`.
+        ``precision``, ``fabric``, ``lazily`` and ``any_inputs`` are as for `load_run`.
         """
         module, settings = template_of(model), as_data(data)
-        load = cache(partial(_load, Path(run), device, precision, fabric, module, lazily))
+        load = cache(partial(_load, Path(run), device, precision, fabric, module, lazily, any_inputs))
         return cls(Path(run), settings, labels_in_order(labels, data, settings), device, module, exact, load)
 
     @property
@@ -129,10 +132,19 @@ def _load(run: Path, *arguments: Any) -> LoadedRun:
     return loaded
 
 
-def with_labels(data: Data, labels: Any, quiet: bool = False, **settings: Any) -> Data:
+def takes_samples(run: str | Path) -> bool:
+    """Whether a run, or that of a checkpoint, was trained on inputs that are no images."""
+    folders = (RunFolder(place) for place in (Path(run), *Path(run).parents[: 2 * Path(run).is_file()]))
+    found = next((Run(folder.path).settings for folder in folders if folder.config.is_file()), {})
+    return "shape" in found.get("encoder", ())
+
+
+def with_labels(
+    data: Data, labels: Any, quiet: bool = False, are_samples: bool = False, **settings: Any
+) -> Data:
     """Open the images of a data set, of which the ``labels`` and any further ``settings`` become a part."""
     with display(not quiet):
-        opened = as_data(data, labels=labels)
+        opened = as_data(data, are_samples, labels=labels)
     return {**opened, **data_changes(settings)} or None
 
 
@@ -157,9 +169,20 @@ def changes_of(named: dict[str, Any], settings: Mapping[str, Any]) -> dict[str, 
     return changes
 
 
+def _check_shape(loaded: LoadedRun, changes: Mapping[str, Any]) -> None:
+    """Raise `UsageError` unless an encoder whose inputs are no images is given inputs of their shape."""
+    if not isinstance(loaded.settings, RunSettings) or (shape := loaded.settings.encoder.shape) is None:
+        return
+    given = changes["opened"].images.store.values.shape[1:] if "opened" in changes else None
+    if given != shape:
+        found = "give them in Python as data" if given is None else f"but these have {tuple(given)}"
+        raise UsageError(f"{loaded.folder.path}: takes inputs of the shape {shape}, {found}")
+
+
 def data_settings(loaded: LoadedRun, data: Data) -> DataSettings:
     """Return the settings of the run's data with its splits, or of other images, read as the run's were."""
     changes = changes_of({"data": data}, {}).get("data", {})
+    _check_shape(loaded, changes)
     asked = own = loaded.settings.data
     if place := {key: changes.pop(key) for key in ("name", "dir", "opened") if key in changes}:
         asked = with_changes(DataSettings(name=own.name, workers=own.workers), place).read_as(loaded.reading)

@@ -6,7 +6,8 @@ from torch import nn
 
 from stopgrad._utils.paths import local_input
 from stopgrad.errors import UsageError
-from stopgrad.exports import PretrainedEncoder, Transform, read_encoder
+from stopgrad.exports import PretrainedEncoder, read_encoder
+from stopgrad.exports.encoder import transform_for
 from stopgrad.jobs.inputs import job
 from stopgrad.networks._given import refuse_unused, template_of
 from stopgrad.networks.adapted import set_precision
@@ -43,11 +44,11 @@ def load_encoder(path: str | Path, *, model: nn.Module | None = None) -> Pretrai
         raise UsageError(
             f"{path}: no run and no exported encoder here; give the folder that you chose with --out"
         )
-    loaded = load_run(path, "cpu", module=module)
+    loaded = load_run(path, "cpu", module=module, any_inputs=True)
     tell_if_outdone(loaded, path)
     encoder, facts = loaded.encoder, loaded.facts
     # the result may be pickled and shared
     encoder.settings = encoder.settings.but(weights=without_paths(encoder.settings.weights))
     set_precision(encoder, None)
-    transform = Transform(encoder.image_size, facts.mean, facts.std, encoder.settings.resize, loaded.reading)
+    transform = transform_for(encoder.settings, encoder.image_size, facts.mean, facts.std, loaded.reading)
     return PretrainedEncoder(encoder, transform)

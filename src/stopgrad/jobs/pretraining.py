@@ -24,6 +24,7 @@ from stopgrad.errors import UsageError
 from stopgrad.jobs import new_runs
 from stopgrad.jobs._planning import Resolver
 from stopgrad.jobs.inputs import Data, changes_of, job, with_labels
+from stopgrad.jobs.own_inputs import own_inputs, with_own_inputs
 from stopgrad.methods.method import Method
 from stopgrad.networks._backbones import doubts_about
 from stopgrad.networks._given import MODULE, name_of, template_of
@@ -85,6 +86,7 @@ def pretrain(
         model: the encoder: "resnet-s", "resnet-p", "resnet-w", "resnet-m", "resnet18", "resnet50",
             "convnet-s", "convnet-64", or "timm/NAME". The default, "auto", suits the images and the device.
             Or your own module from images (B, C, S, S) to vectors (B, D). A copy of it is trained.
+            With your own ``views`` too, it gets arrays of any shape as they are, except 8-bit images.
         weights: initial weights of the encoder: "pretrained" for timm's pretrained weights, the folder of a
             run, or a file or folder of weights from elsewhere. Random by default.
         stages: keep only the first stages of a ResNet, from 1 to all 4. A short run from published weights
@@ -116,6 +118,8 @@ def pretrain(
             comes from.
         quiet: whether to hide the progress.
         settings: any other setting, nested: ``predictor={"eps": 0.2}``. `stopgrad settings` lists them all.
+            ``views`` may be your own callable, such as a pipeline of torchvision, or a list with one for each
+            view. ``predictor``, ``distance``, ``target`` and ``terms`` may be your own, as in a `Method`.
 
     Returns:
         The summary, as written to ``summary.json``, or the plan. Jupyter shows both as text.
@@ -134,7 +138,9 @@ def pretrain(
         module, model = template_of(model), name_of(model)
         for doubt in doubts_about(module):
             warnings.warn(doubt, stacklevel=3)
-    data, labels = with_labels(data, labels, quiet), None
+    data, views, are_samples = own_inputs(data, settings.get("views"), module is not None)
+    settings |= {} if views is None else {"views": views}
+    data, labels = with_labels(data, labels, quiet, are_samples), None
     changes = with_own_code(typed := changes_of({**locals(), "fit": None}, settings))
     if str(model).startswith(MODULE):  # no recipe replaces its first layer
         changes = merge({"encoder": {"first_layer": "random", "stem": "auto"}}, changes)
@@ -155,6 +161,7 @@ def pretrain(
 
     with display(not quiet), listed_once():
         with phase("Looking at the images", kept=False):
+            given = with_own_inputs(given)
             facts = inspect(given, module)
         complete = resolve(given, facts)
         if seconds is not None and complete.recipe == "auto":  # the slowest probe would shorten the training

@@ -22,7 +22,7 @@ from stopgrad.data.sources import (
 )
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.probes import NOT_FEW, probe_with_copies
-from stopgrad.jobs.inputs import Data, Inputs, changes_of, job, with_labels
+from stopgrad.jobs.inputs import Data, Inputs, changes_of, job, takes_samples, with_labels
 from stopgrad.postmortem.checkpoints import load_foreign
 from stopgrad.postmortem.measured import embedder_for
 from stopgrad.runs.images import what_was_read, with_changes
@@ -69,14 +69,14 @@ def probe(
     Examples:
         >>> sg.probe("runs/first", "photos")["knn"]  # doctest: +SKIP
     """
-    data = with_labels(data, labels, dir=data_dir, objects=objects)
+    data = with_labels(data, labels, are_samples=takes_samples(run), dir=data_dir, objects=objects)
     if isinstance(model, str):
         return _of_checkpoint(run, model, data, image_size, device)
     if image_size is not None:
         raise UsageError("--image-size: only for a checkpoint, together with --model timm/NAME")
     if Path(run).is_file() and not any(RunFolder(place).is_run() for place in Path(run).parents[:2]):
         raise UsageError(f"{run}: belongs to no run; for another library's checkpoint, add --model timm/NAME")
-    inputs = Inputs.open(run, data, device=device, model=model, precision=None)
+    inputs = Inputs.open(run, data, device=device, model=model, precision=None, any_inputs=True)
     loaded = inputs.loaded
     with listed_once():
         settings = inputs.settings

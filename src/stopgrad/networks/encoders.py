@@ -94,6 +94,8 @@ class EncoderSettings(Frozen):
     random weights."""
     resize: Resize = PLAIN
     """How whole images are resized for the encoder, in evaluations and after the training."""
+    shape: tuple[int, ...] | None = Field(default=None, repr=False)
+    """Shape of one input of your own network, if these are no images. It is taken from the data."""
 
 
 class Encoder(nn.Module):
@@ -167,6 +169,8 @@ def build_encoder(
         UsageError: unknown name; a stem for a network that is not a ResNet; a network that cannot take
             images of this size.
     """
+    if settings.shape is not None and not settings.name.startswith(MODULE):
+        raise UsageError("encoder.shape: inputs that are no images need your own network as model")
     solvable = [*SMALL, *WIDTHS]
     if (
         settings.last_layer == "solved"
@@ -207,7 +211,7 @@ def build_encoder(
     elif settings.name in RESNETS or settings.name in SMALL:  # they take images of any size
         width = cast(int, body.num_classes or body.num_features)
     else:
-        width = _measure_width(body, settings.name, channels, image_size)
+        width = _measure_width(body, settings.name, settings.shape or (channels, image_size, image_size))
     encoder = Encoder(body, settings, channels, image_size, width)
     encoder.adjust_initial_weights()
     return encoder
@@ -356,15 +360,19 @@ def takes_size(encoder: Encoder, size: int) -> bool:
         encoder.train(encoder.training)
 
 
-def _measure_width(body: nn.Module, name: str, channels: int, image_size: int) -> int:
+def _measure_width(body: nn.Module, name: str, shape: tuple[int, ...]) -> int:
     # Measured, because several of timm's models return another width than their `num_features`.
     body.eval()
     try:
         with torch.no_grad():
-            features = body(torch.zeros(1, channels, image_size, image_size))
+            features = body(torch.zeros(1, *shape))
     except (AssertionError, IndexError, RuntimeError, ValueError) as error:
         reraise_machine_failure(error)
-        raise _does_not_fit(name, channels, image_size, error) from error
+        if len(shape) != 3 or shape[1] != shape[2]:
+            raise UsageError(
+                f"model: cannot take inputs of the shape {shape} ({first_line(error)})"
+            ) from error
+        raise _does_not_fit(name, shape[0], shape[1], error) from error
     finally:
         body.train()
     if features.ndim != 2:

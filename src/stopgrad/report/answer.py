@@ -154,7 +154,10 @@ def accuracies(run: Run) -> list[tuple[str, float]]:
         ("this encoder", run.summary.get("knn")),
         (run.before[0], run.before[1].get("knn")),
         ("patterns alone" if patterns else "the teacher", run.teacher.get("knn")),
-        ("raw pixels", _part(run.summary, "raw_pixels").get("knn")),
+        (
+            "raw inputs" if "shape" in _part(run.settings, "encoder") else "raw pixels",
+            _part(run.summary, "raw_pixels").get("knn"),
+        ),
     )
     return [(name, value) for name, value in known if finite(value)] if finite(known[0][1]) else []
 
@@ -165,6 +168,13 @@ def next_steps(run: Run) -> list[Step]:
     needed = ["data=images"] * data.startswith("python:") + ["model=backbone"] * encoder.startswith("module/")
     if not needed:
         return _commands(run)
+    if "shape" in _part(run.settings, "encoder"):
+        fixes = run.diagnosis.fixes[:2] if run.diagnosis is not None else ()
+        changes = [Step(f"{fix.change[0].upper()}{fix.change[1:]}: {fix.effect}.") for fix in fixes]
+        vectors = (
+            f"sg.embed({json.dumps(str(run.path), ensure_ascii=False)}, data=inputs, model=encoder).vectors"
+        )
+        return [*changes, Step("Get the vectors of your inputs, in Python.", vectors)]
     hint = (
         "This run was given Python objects, which commands cannot find. In place of the commands below, call "
         f"the functions of the same names, such as sg.embed, with {' and '.join(needed)}."
@@ -257,6 +267,13 @@ def _learned(run: Run) -> str:
     """Describe in a few sentences what was learned, and which weights were exported."""
     if run.adapted:
         return " ".join(_adapted(run))
+    shape = _part(run.settings, "encoder").get("shape")
+    return _trained(run) + (
+        f' Here "image" means one of your inputs, of shape {tuple(shape)}.' if shape else ""
+    )
+
+
+def _trained(run: Run) -> str:
     exported = run.summary.get("exported")
     if exported == "start":
         kept = "Training did not clearly improve the encoder, so the starting weights were exported."

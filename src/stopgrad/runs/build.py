@@ -99,6 +99,8 @@ def build_embedder(
     channels_last = uses_channels_last(model, fabric.device)
 
     def normalise(images: Tensor) -> Tensor:
+        if encoder.settings.shape is not None:
+            return images
         images = images.sub(mean).div_(std)
         return images.contiguous(memory_format=torch.channels_last) if channels_last else images
 

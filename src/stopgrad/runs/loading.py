@@ -23,6 +23,7 @@ from stopgrad.config.runs import checkpoint_of
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.decoding.reading import Reading
 from stopgrad.data.files.caches.space import cache_folder
+from stopgrad.errors import UsageError
 from stopgrad.evaluation.measures import Embedder
 from stopgrad.evaluation.shares import ALONE, Shares
 from stopgrad.methods.method import Learner
@@ -132,6 +133,7 @@ def load_run(
     fabric: "Fabric | None" = None,
     module: nn.Module | None = None,
     lazily: bool = False,
+    any_inputs: bool = False,
 ) -> LoadedRun:
     """Load a run from its last checkpoint. The training data are not needed.
 
@@ -146,6 +148,7 @@ def load_run(
         module: the user's own network, if the run has trained one; see `template_of`.
         lazily: whether to build an adapted encoder only when it is needed, since that and its libraries take
             seconds. The caller must not change its weights.
+        any_inputs: whether the caller can use an encoder whose inputs are no images.
 
     Raises:
         UsageError: if there is no run or no checkpoint, or if it is damaged.
@@ -162,6 +165,11 @@ def load_run(
     if numbers == "fp16" and resolve_device(device) != "cuda":
         numbers = "fp32"
     if isinstance(settings, RunSettings):
+        if settings.encoder.shape is not None and not any_inputs:
+            raise UsageError(
+                f"{path}: its inputs are no images; get their vectors in Python with sg.embed(run, "
+                "data=inputs, model=encoder), and classify these with sg.Classifier"
+            )
         learner = build_learner(settings.without_own_parts(), facts, module=module)
         if settings.own_parts:
             weights = {key: weights[key] for key in weights.keys() & learner.state_dict().keys()}

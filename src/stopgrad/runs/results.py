@@ -13,7 +13,9 @@ from stopgrad._utils.own_names import own_parts
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.batches import evaluation_batches
+from stopgrad.data.drawings import drawings
 from stopgrad.data.finding.data_names import folder_of
+from stopgrad.data.parts import SamplePart
 from stopgrad.data.sample import in_colour
 from stopgrad.data.sources import ArrayPart, Dataset, Part
 from stopgrad.diagnostics.diagnosis import Diagnosis
@@ -33,7 +35,10 @@ def save_embedding(
     folder: RunFolder, part: ArrayPart, size: int, dataset: Dataset, h: Tensor, z: Tensor | None = None
 ) -> None:
     """Save test images for the report: features, any projections, labels and small pictures."""
-    thumbnails = [in_colour(images) for _, images in evaluation_batches(part, min(size, THUMBNAIL))]
+    if isinstance(part, SamplePart):
+        thumbnails = [drawings(part.images[:, None], THUMBNAIL)[:, 0]]
+    else:
+        thumbnails = [in_colour(images) for _, images in evaluation_batches(part, min(size, THUMBNAIL))]
     arrays: dict[str, np.ndarray] = {
         "h": h.numpy(),
         "z": (h if z is None else z).numpy(),

@@ -85,9 +85,8 @@ def _kept_bytes(session: Session, images: int) -> int:
         storage = x.untyped_storage()
         kept[id(storage)] = storage
 
-    x = torch.zeros(
-        images, encoder.channels, encoder.image_size, encoder.image_size, device=session.fabric.device
-    )
+    shape = encoder.settings.shape or (encoder.channels, encoder.image_size, encoder.image_size)
+    x = torch.zeros(images, *shape, device=session.fabric.device)
     counted = torch.autograd.graph.saved_tensors_hooks(count, lambda _: x)  # there is no backward pass
     with mode(encoder, training=False), counted, session.fabric.autocast():
         encoder(x)

@@ -12,6 +12,7 @@ from stopgrad.config.auto import work_in
 from stopgrad.config.machine import speed
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.loaders import workers_for
+from stopgrad.data.own_views import CalledViews
 from stopgrad.data.sources import Part, load_dataset, to_decode
 from stopgrad.data.workers.parallel import SHORT, forked_seconds, processors
 from stopgrad.evaluation.measures import materialise, same_in_both_modes
@@ -78,6 +79,8 @@ def _with_files(pace: Pace, files: Part, session: Session) -> Pace:
     settings, world = session.settings, session.fabric.world_size
 
     def cropped(i: int) -> Tensor:
+        if isinstance(session.views, CalledViews):  # their time is in that of the step
+            return files[i]
         crops = session.views.crops(i, seed=0, epoch=0, count=settings.views_per_image)
         return crops.cut(files.read(i, crops.shrink))
 

@@ -349,11 +349,15 @@ class Plan:
         end = datetime.now() + timedelta(seconds=left)
         stored = own.data.image_size
         shrunk = "" if stored is None else f", shrunk to {stored}x{stored} pixels"
+        shape = own.encoder.shape
+        size = (
+            f"at {own.view_size}x{own.view_size} pixels" if shape is None else f"on inputs of shape {shape}"
+        )
         return [
             f"{self.images:,} images to train on and {self.held_out:,} to evaluate with{shrunk}",
             *describe(with_crop_notes(self.read, self.settings.encoder.resize.fit), self.skipped),
-            f"{own.method} trains {own.encoder.name} ({self.weights / 1e6:.1f} million weights) at "
-            f"{own.view_size}x{own.view_size} pixels for {own.epochs} epoch{'s' if own.epochs > 1 else ''}",
+            f"{own.method} trains {own.encoder.name} ({self.weights / 1e6:.1f} million weights) "
+            f"{size} for {own.epochs} epoch{'s' if own.epochs > 1 else ''}",
             *self._assumptions(),
             *self.machine,
             f"{own.batch_size / self.pace.step:,.0f} images per second on this machine: done in about "

@@ -17,9 +17,9 @@ from torch import Tensor, nn
 from stopgrad import diagnostics
 from stopgrad._utils.progress import phase
 from stopgrad.config.schema import EvaluationSettings, RunSettings
+from stopgrad.data.own_views import AnyViews
 from stopgrad.data.parts import fixed_permutation
 from stopgrad.data.sources import ArrayPart, Dataset, load_dataset
-from stopgrad.data.views import Views
 from stopgrad.diagnostics.diagnosis import COMPARABLE
 from stopgrad.diagnostics.submodules import mode
 from stopgrad.errors import UsageError
@@ -64,7 +64,7 @@ def evaluate_run(
     teacher: TeacherTarget | None,
     embedder: Embedder,
     dataset: Dataset,
-    views: Views,
+    views: AnyViews,
     settings: RunSettings,
     folder: RunFolder,
     *,
@@ -189,7 +189,7 @@ def _published(
 
 
 def _qualities(
-    learners: Mapping[Candidate, Learner], embedder: Embedder, part: ArrayPart, views: Views
+    learners: Mapping[Candidate, Learner], embedder: Embedder, part: ArrayPart, views: AnyViews
 ) -> dict[Candidate, Tensor]:
     """Return the quality of each learner's features by image (N,), computed by all processes together."""
     return {name: view_quality(one.encoder, embedder, part, views) for name, one in learners.items()}

@@ -11,9 +11,9 @@ from torch.optim.swa_utils import update_bn
 from stopgrad._utils.caller import seed_device
 from stopgrad._utils.progress import phase
 from stopgrad.config.schema import RunSettings
-from stopgrad.data.batches import Batches
+from stopgrad.data.batches import Batches, CalledBatches, Order
+from stopgrad.data.own_views import AnyViews, CalledViews, OwnViews
 from stopgrad.data.sources import ArrayPart, Dataset, load_dataset
-from stopgrad.data.views import Views
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.measures import Embedder, materialise
 from stopgrad.methods.method import Learner, Method
@@ -43,7 +43,7 @@ class Session:
     fabric: Fabric
     dataset: Dataset
     facts: DataFacts
-    views: Views
+    views: AnyViews
     learner: Learner
     embedder: Embedder
     start: Start | None = None
@@ -97,23 +97,29 @@ class Session:
             FIRST_LAYERS[settings.encoder.first_layer](learner.encoder, embedder.pixels(few))
             follow_online(learner)
         _freeze(learner.encoder, settings)
-        views = settings.make_views()
+        views: AnyViews = settings.make_views()
+        if isinstance(settings.views, OwnViews):
+            views = CalledViews.tried_on(dataset.train, settings.views, settings.view_size)
         if views.size != settings.view_size and not takes_size(learner.encoder, views.size):
             fix = "view_scale=1" if settings.view_scale < 1 else "views=moderate"
+            fix = f"view_size={views.size}" if isinstance(views, CalledViews) else fix
             raise UsageError(
                 f"views: they have {views.size} pixels, but {settings.encoder.name} takes only its view_size "
                 f"of {settings.view_size}; add --set {fix}"
             )
         return cls(settings, fabric, dataset, facts, views, learner, embedder, start, module=module)
 
-    def batches(self, each: Callable[..., Any] = map, room: float = 0) -> Batches:
+    def batches(self, each: Callable[..., Any] = map, room: float = 0) -> Order:
         """Create the batches of training images for this rank; see `Batches` for the arguments."""
         settings, fabric = self.settings, self.fabric
-        return Batches(
-            self.dataset.train, self.views, settings.batch_size, seed=settings.seed, rank=fabric.global_rank,
-            world=fabric.world_size, device=fabric.device, workers=settings.data.workers, map_views=each,
-            count=settings.views_per_image, room=room,
-        )  # fmt: skip
+        common: dict[str, Any] = {
+            "batch_size": settings.batch_size, "seed": settings.seed, "rank": fabric.global_rank,
+            "world": fabric.world_size, "device": fabric.device, "workers": settings.data.workers,
+            "count": settings.views_per_image,
+        }  # fmt: skip
+        if isinstance(self.views, CalledViews):
+            return CalledBatches(self.dataset.train, self.views, **common)
+        return Batches(self.dataset.train, self.views, **common, map_views=each, room=room)
 
     def untrained(self) -> Learner:
         """Build the learner that shows what training has added, see `EvaluationSettings.calibrated`."""

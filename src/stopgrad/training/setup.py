@@ -8,6 +8,7 @@ import torch
 
 from stopgrad._utils.progress import display, warn
 from stopgrad.config.schema import facts_of
+from stopgrad.data.own_views import CalledViews
 from stopgrad.data.sample import ViewSample
 from stopgrad.diagnostics.monitor import Monitor
 from stopgrad.evaluation.online_probe import OnlineProbe
@@ -117,8 +118,13 @@ def introduce(session: Session, step: int) -> None:
         f"{weights:,}", session.fabric.device, session.settings.precision, session.fabric.world_size,
         torch.__version__,
     )  # fmt: skip
-    for path, part in session.settings.own_parts.items():
+    views = session.views
+    for path, part in (
+        session.settings.own_parts | ({"views": views.settings} if isinstance(views, CalledViews) else {})
+    ).items():
         log.info("%s: your own %s, source %s", path, part, part.sha256)
+    if isinstance(views, CalledViews) and not views.repeats:
+        warn("views: they have their own random generator, so they get no workers, and cannot be repeated")
     if session.start is not None:
         log.info("%s", session.start.says)
     for skipped in session.dataset.skipped:

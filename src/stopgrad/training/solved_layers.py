@@ -9,8 +9,8 @@ import torch
 from torch import Tensor, nn
 from torch.nn.functional import linear
 
+from stopgrad.data.own_views import AnyViews
 from stopgrad.data.parts import Part, fixed_permutation
-from stopgrad.data.views import Views
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.measures import Embedder, materialise
 from stopgrad.evaluation.modes import last_linear
@@ -69,7 +69,7 @@ def solve_last_layer(
     network: nn.Module,
     embedder: Embedder,
     train: Part,
-    views: Views,
+    views: AnyViews,
     emphasis: Tensor | None = None,
     most: int = PAIRS,
 ) -> tuple[Tensor, Tensor] | None:
@@ -112,7 +112,7 @@ def solve_last_layer(
 
 
 @torch.no_grad()
-def solve_encoder(learner: Learner, embedder: Embedder, train: Part, views: Views) -> None:
+def solve_encoder(learner: Learner, embedder: Embedder, train: Part, views: AnyViews) -> None:
     """Solve the encoder's last layer, and change the projector so that its outputs stay the same.
 
     The diagnosis reads these outputs, and a continued training needs them. They change only as far as they

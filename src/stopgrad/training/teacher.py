@@ -9,9 +9,9 @@ from torch import Tensor, nn
 from stopgrad._utils.progress import phase
 from stopgrad.config.inspection import inspect_weights
 from stopgrad.config.schema import RunSettings
+from stopgrad.data.own_views import AnyViews
 from stopgrad.data.parts import Part, fixed_permutation
 from stopgrad.data.sources import for_channels
-from stopgrad.data.views import Views
 from stopgrad.evaluation.measures import Embedder, materialise
 from stopgrad.methods.method import Learner, SiameseLearner
 from stopgrad.methods.target import Teacher
@@ -62,7 +62,7 @@ class Teaching:
         """Return the teacher's features (N, D) of images without augmentation."""
         return embedder.for_encoder(self.network).outputs(self.network, images)
 
-    def begin(self, embedder: Embedder, train: Part, views: Views, pretrained: bool) -> None:
+    def begin(self, embedder: Embedder, train: Part, views: AnyViews, pretrained: bool) -> None:
         """Fit the teacher to the training images, and the projector too if the student is ``pretrained``."""
         if isinstance(self.network.body, PatchEncoder):
             with phase("Finding small patterns in the images"):
@@ -86,7 +86,7 @@ class Teaching:
         if self.settings.sees == "image":
             self.target.remember(self._asked(embedder, train))
 
-    def _fit_patches(self, body: PatchEncoder, embedder: Embedder, train: Part, views: Views) -> None:
+    def _fit_patches(self, body: PatchEncoder, embedder: Embedder, train: Part, views: AnyViews) -> None:
         own = self.settings
         count = looked_at(train) // (4 if own.solved else 1)  # the patterns alone need fewer images
         body.fit(embedder.pixels(materialise(train, count, embedder.size)))

@@ -18,7 +18,7 @@ from stopgrad._utils.files import whole_file
 from stopgrad._utils.progress import phase
 from stopgrad._utils.ranks import all_gather_with_grad
 from stopgrad.config.schema import RunSettings
-from stopgrad.data.batches import Batch, Batches
+from stopgrad.data.batches import Batch, Order
 from stopgrad.diagnostics.attached import EVALUATED
 from stopgrad.diagnostics.diagnosis import COLLAPSES, Diagnosis, Reading
 from stopgrad.diagnostics.monitor import Monitor
@@ -94,7 +94,7 @@ class Trainer:
     fabric: Fabric
     folder: RunFolder | None
     state: TrainState
-    batches: Batches
+    batches: Order
     step: Step
     evaluate: Callable[[], dict[str, Any]]
     conclude: Callable[[], object] = lambda: None

@@ -43,7 +43,7 @@ def evaluator(session: Session, state: TrainState) -> Callable[[], dict[str, Any
         row: dict[str, Any] = {**nodes, "quality": quality, **({"modes": modes} if modes else {})}
         if session.settings.self_training is not None:  # classes are learned at the cost of the quality
             return nodes
-        if judged.images.shape[1] == 3 and len(judged) >= FEWEST_FOR_COLOURS:
+        if judged.channels == 3 and len(judged) >= FEWEST_FOR_COLOURS:
             row["colour_share"] = colour_share(plain.h, judged.images)
         if judged is not val:
             plain = session.embedder.embed_evaluating(learner, val)

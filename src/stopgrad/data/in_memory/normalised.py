@@ -65,7 +65,7 @@ def _normalisers(holder: Any, depth: int) -> Iterator[Any]:
     elif depth:
         attributes = getattr(holder, "__dict__", {})
         attributes = {**attributes, **attributes.get("_modules", {})}
-        for name in ("dataset", "datasets", "transform", "transforms"):
+        for name in ("dataset", "datasets", "transform", "transforms", *filter(str.isdecimal, attributes)):
             held = attributes.get(name)
             for one in held if isinstance(held, list | tuple) else [] if held is None else [held]:
                 yield from _normalisers(one, depth - 1)

@@ -25,7 +25,8 @@ from stopgrad.data.finding.folder import find_folder
 from stopgrad.data.finding.folder_index import has_images, kept_by_command, listed_once, within_command
 from stopgrad.data.finding.huggingface import find_huggingface
 from stopgrad.data.finding.webdataset import find_webdataset
-from stopgrad.data.parts import ArrayPart, FilePart, Part, hold_out
+from stopgrad.data.in_memory.samples import Samples
+from stopgrad.data.parts import ArrayPart, FilePart, Part, SamplePart, hold_out
 from stopgrad.data.settings import NONE, DataSettings
 from stopgrad.data.skipped import Skipped
 from stopgrad.data.sources.in_memory import PYTHON, find_in_memory
@@ -57,6 +58,7 @@ __all__ = [
     "load_all",
     "load_dataset",
     "load_folder_part",
+    "load_samples",
     "survey",
     "to_decode",
 ]
@@ -233,7 +235,7 @@ def to_decode(settings: DataSettings, *, always: bool = False) -> FilePart | Non
     None for a stream, and for a data set that is not made of image files.
     """
     settings, found = _find(settings)
-    if not isinstance(found, Found):
+    if not isinstance(found, Found) or isinstance(found.store, Samples):
         return None
     rows = _trainable(found, settings).used(settings.limit)
     return (never_kept if always else undecoded)(found, np.concatenate(list(rows.values())), settings)
@@ -252,6 +254,12 @@ def load_all(settings: DataSettings) -> AllImages:
     partition = replace(partition, reading_notes=notes)
     classes = tuple(partition.names) or None
     return AllImages(images, classes, split[split >= 0], found.skipped, partition, found)
+
+
+def load_samples(settings: DataSettings) -> tuple[Part, Partition]:
+    """Return all inputs that are no images in their order, with the labels and splits of a training."""
+    _, partition, part = _whole(settings, in_memory=True)
+    return part, partition
 
 
 def load_folder_part(
@@ -383,7 +391,7 @@ def _decided(found: LoadedData | Found, given: DataSettings) -> dict[str, Any]:
 
 def _fit(part: Part, settings: DataSettings, limit: int | None = None) -> Part:
     """Convert images in memory to the channels, size and number in the settings. Files are read that way."""
-    if not isinstance(part, ArrayPart):
+    if not isinstance(part, ArrayPart) or isinstance(part, SamplePart):
         return part
     if limit is not None and limit < len(part):
         part = part.take(torch.arange(limit))
@@ -409,6 +417,8 @@ def for_channels(values: tuple[float, ...], channels: int) -> tuple[float, ...]:
 
 def _statistics(train: Part, loaded: LoadedData) -> tuple[tuple[float, ...], tuple[float, ...]]:
     """Return mean and std per channel: the usual ones of a known set, ImageNet's for files, else computed."""
+    if isinstance(train, SamplePart):
+        return (0.0,), (1.0,)
     if loaded.statistics is not None and len(loaded.statistics[0]) == train.channels:
         return loaded.statistics
     if train.images is None:

@@ -19,8 +19,10 @@ from stopgrad.data.files.storage import Url, is_folder, place_of
 from stopgrad.data.finding.folder import find_folder
 from stopgrad.data.in_memory.axes import checked
 from stopgrad.data.in_memory.items import columns_of, items_of
+from stopgrad.data.in_memory.samples import Samples
 from stopgrad.data.in_memory.store import InMemory, Listed
 from stopgrad.data.settings import NONE, DataSettings, Opened
+from stopgrad.data.usual_names import LABELS
 from stopgrad.errors import UsageError
 from stopgrad.labels.batches import batches_in_paths
 from stopgrad.labels.copies import with_copies
@@ -103,8 +105,10 @@ def is_settings(images: ImagesLike) -> bool:
     return isinstance(images, Mapping) and not of_arrays
 
 
-def as_data(images: ImagesLike, **about: Any) -> dict[str, Any]:
+def as_data(images: ImagesLike, are_samples: bool = False, **about: Any) -> dict[str, Any]:
     """Return the data settings of any images. ``about`` has attributes of `Images`.
+
+    With ``are_samples``, they are inputs that are no images, see `Samples`.
 
     Raises:
         UsageError: if an image cannot be read, or its axes, its column or its label are in doubt.
@@ -117,7 +121,7 @@ def as_data(images: ImagesLike, **about: Any) -> dict[str, Any]:
         settings["labels"], given = table, replace(given, labels=None)
     name = given.images
     if holds_images(given.images):
-        opened = _open(given)
+        opened = _open(given, are_samples)
         name, settings["opened"] = f"{PYTHON}:{opened.store.digest[:16]}", Opened(opened)
     elif given.labels is not None or given.groups is not None:
         raise UsageError(
@@ -169,26 +173,44 @@ def _table_of(given: Images, settings: Mapping[str, Any]) -> str | None:
     return None
 
 
-def _open(given: Images) -> GivenImages:
+def _store_of(given: Images) -> InMemory | Listed:
     axes = None if given.axes is None else checked(given.axes)
     items = items_of(given.images, axes, given.column)
     if not items.count:
         raise UsageError("images: there are none")
-    store = Listed(items.paths) if items.paths else InMemory(items, axes)
+    return Listed(items.paths) if items.paths else InMemory(items, axes)
+
+
+def _samples_of(given: Images) -> Samples:
+    """Open samples. Columns of a table that hold its labels, groups or batches are no inputs."""
+    values = given.images
+    if (columns := columns_of(values)) and hasattr(values, "shape"):
+        named = [name for name in (given.labels, given.groups, given.batches) if isinstance(name, str)]
+        usual = [name for name in columns if str(name).lower() in LABELS]
+        if given.labels is None and usual:
+            raise UsageError(
+                f"data: the column {usual[0]} would be an input; name it with labels=, or drop it"
+            )
+        values = values[[name for name in columns if name not in named]]
+    return Samples(values)
+
+
+def _open(given: Images, are_samples: bool) -> GivenImages:
+    store = _samples_of(given) if are_samples else _store_of(given)
     labels, groups, batches = (
         None if values is None else _in_order(what, values, given.images, store)
         for what, values in (("labels", given.labels), ("groups", given.groups), ("batches", given.batches))
     )
-    table = given.images if columns_of(given.images) else None
+    table = given.images if columns_of(given.images) and not are_samples else None
     return GivenImages(store, table, _own_labels(store), labels, groups, batches)
 
 
-def _in_order(what: str, values: Any, images: Any, store: InMemory | Listed) -> Cells:
+def _in_order(what: str, values: Any, images: Any, store: InMemory | Listed | Samples) -> Cells:
     ids = list(map(store.name, range(len(store))))
     return by_position(what, values, images, ids, store.root if isinstance(store, Listed) else None)
 
 
-def _own_labels(store: InMemory | Listed) -> Cells | None:
+def _own_labels(store: InMemory | Listed | Samples) -> Cells | None:
     """Return the labels that came with the items. Some data sets give an index or a name there instead."""
     if isinstance(store, Listed) or (distinct := set(store.labels)) == {None}:
         return None
@@ -210,5 +232,5 @@ def find_in_memory(settings: DataSettings) -> Found:
     store = opened.store.for_range(settings.range) if isinstance(opened.store, InMemory) else opened.store
     rows = np.arange(len(store))
     found = Found.unlabelled(store, store.checks, rows).labelled(table_about(opened, settings))
-    found = with_copies(found, store.origins if isinstance(store, InMemory) else store.paths, settings)
+    found = with_copies(found, store.paths if isinstance(store, Listed) else store.origins, settings)
     return replace(found, batches=found.batches or batches_in_paths(store, rows.tolist(), settings))

@@ -1,0 +1,272 @@
+"""A user's own views: any callable, such as a pipeline of torchvision, or a data set that yields them.
+
+The callable gets one input at a time. Before each, the global generators of torch, NumPy and Python are
+seeded from the seed, the epoch and the input's number. So views depend on neither workers nor resumes.
+
+Legend: B inputs, V views, C channels, H W image, S view size.
+"""
+
+import warnings
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from typing import Any, ClassVar, Literal, Self
+
+import numpy as np
+import torch
+from PIL import Image
+from torch import Tensor
+from torch.nn.functional import adaptive_avg_pool2d, interpolate
+
+from stopgrad._utils.caller import generators_kept, seed_generators
+from stopgrad._utils.own import Own
+from stopgrad._utils.source_hash import source_hash
+from stopgrad.data.in_memory.normalised import Normalisation, stated_by
+from stopgrad.data.in_memory.samples import as_sample
+from stopgrad.data.in_memory.yielded import Yielded, is_input, is_picture, views_in
+from stopgrad.data.parts import Part, SamplePart
+from stopgrad.data.views import Views
+from stopgrad.errors import UsageError
+
+TRIED = 24
+"""Number of calls that show what a callable takes and returns."""
+Takes = Literal["picture", "RGB picture", "tensor", "sample", "position"]
+PICTURES: dict[int, tuple[Takes, ...]] = {1: ("picture", "RGB picture"), 3: ("picture",)}
+"""The images of Pillow that code can get, by the number of channels."""
+
+
+class OwnViews(Own):
+    """Your own function from one input to a view, or to a list of views. Its options are settings."""
+
+    role: ClassVar[str] = "views"
+    positional: ClassVar[int] = 1
+
+    @classmethod
+    def of(cls, code: Callable[..., Any]) -> dict[str, Any]:
+        """See `Own.of`. Of a data set, the class and the transforms count, and not what it holds."""
+        if not isinstance(code, Yielded):
+            return super().of(code)
+        kind = type(code.dataset)
+        return {
+            "kind": "own",
+            "code": kind.__name__,
+            "sha256": source_hash(kind, *code.transforms),
+            "passed": code,
+        }
+
+
+@dataclass(frozen=True)
+class PerView:
+    """One callable for each view."""
+
+    transforms: tuple[Callable[[Any], Any], ...]
+
+    def __call__(self, given: Any) -> list[Any]:
+        """Return a view of each callable. They get copies, since one may change its input."""
+        return [
+            make(given.clone() if isinstance(given, Tensor) else given.copy()) for make in self.transforms
+        ]
+
+
+@dataclass(frozen=True, eq=False)
+class CalledViews:
+    """Makes views by calling the user's code.
+
+    Attributes:
+        takes: what the code gets. A tensor is float32 (C, H, W) in [0, 1].
+        size: S, to which views of images are resized.
+        per_call: how many views a call returns.
+        undone: the ``Normalize`` in the code, if any. It is undone, since the encoder normalises its images.
+        repeats: whether the same seeds give the same views. If not, the code has a generator of its own.
+    """
+
+    settings: OwnViews
+    code: Callable[..., Any]
+    options: dict[str, Any]
+    takes: Takes
+    size: int = 0
+    per_call: int = 1
+    undone: Normalisation | None = None
+    repeats: bool = True
+
+    @classmethod
+    def tried_on(cls, part: Part, settings: OwnViews, size: int) -> Self:
+        """Find out what the code takes and returns. Views get ``size`` unless all are squares of one size.
+
+        Raises:
+            UsageError: if it fails, returns no views, or returns images that are not in [0, 1].
+        """
+        code = settings.made()
+        stated = set(stated_by(code.dataset if isinstance(code, Yielded) else code))
+        views = cls(settings, code, settings.caller(code)[1], "sample", size)
+        with generators_kept():
+            views, calls = views._with_what_it_takes(part)
+            again = views._calls(part, 4)
+        repeats = all(map(torch.equal, (v for call in again for v in call), (v for c in calls for v in c)))
+        views = replace(views, per_call=len(calls[0]), repeats=repeats)
+        if any(one.shape != call[0].shape for call in calls for one in call):
+            shapes = " and ".join(sorted({str(tuple(one.shape)) for call in calls for one in call})[:2])
+            raise UsageError(
+                f"views: the views of an input must have one shape, but {settings.code} gives {shapes}"
+            )
+        if isinstance(part, SamplePart):
+            return views
+        sides = {side for call in calls for side in call[0].shape[-2:]}
+        views = replace(views, size=sides.pop() if len(sides) == 1 else size)
+        views = replace(views, undone=stated.pop() if len(stated) == 1 else None)
+        views.at_size(views.size or 16)._check_range([view for call in calls for view in call], part.channels)
+        return views
+
+    def at_size(self, size: int) -> Self:
+        """Return these views, resized to ``size`` pixels."""
+        return replace(self, size=size)
+
+    def of_part(
+        self,
+        part: Part,
+        rows: Tensor,
+        which: Sequence[int],
+        *,
+        seed: int,
+        epoch: int,
+        device: torch.device | str,
+    ) -> list[Tensor]:
+        """Return the views ``which`` of some inputs: float32 (B, C, S, S) in [0, 1] each, or (B, *)."""
+        made = self.stacked(part, rows.tolist(), max(which) + 1, seed, epoch)
+        return [made[view].to(device) for view in which]
+
+    def stacked(self, part: Part, rows: Sequence[int], count: int, seed: int, epoch: int) -> Tensor:
+        """Return the first ``count`` views of some inputs, (V, B, ...) on the CPU."""
+        with generators_kept(), part.read_ahead(rows):
+            each = [self._views(part, row, count, seed, epoch) for row in rows]
+        views = [own[view] for view in range(count) for own in each]
+        if not isinstance(part, SamplePart):
+            return self.finished(views, part.channels).unflatten(0, (count, -1))
+        if len({view.shape for view in views}) > 1:
+            raise UsageError(f"views: all must have one shape, but those of {self.settings.code} differ")
+        return torch.stack(views).float().unflatten(0, (count, -1))
+
+    def finished(self, views: Sequence[Tensor], channels: int) -> Tensor:
+        """Turn B views (C, H, W), as the code gives them, into float32 (B, C, S, S) in [0, 1]."""
+        if len({(view.shape, view.dtype) for view in views}) > 1:
+            return torch.cat([self.finished([view], channels) for view in views])
+        images = torch.stack(list(views))
+        images = images / 255 if images.dtype == torch.uint8 else images.float()
+        if images.ndim != 4 or (images.shape[1] != channels and {images.shape[1], channels} != {1, 3}):
+            got = tuple(images.shape[1:])
+            raise UsageError(f"views: {self.settings.code} must return images ({channels}, H, W), got {got}")
+        if self.undone is not None and views[0].is_floating_point():
+            mean, std = (torch.tensor(numbers)[:, None, None] for numbers in self.undone)
+            images = images.mul_(std).add_(mean)
+        if images.shape[2:] != (self.size, self.size):
+            side, (height, width) = min(images.shape[2:]), images.shape[2:]
+            middle = images.narrow(2, (height - side) // 2, side).narrow(3, (width - side) // 2, side)
+            images = interpolate(middle, self.size, mode="bilinear", antialias=True)
+        return (
+            images.mean(1, keepdim=True)
+            if images.shape[1] > channels
+            else images.expand(-1, channels, -1, -1)
+        )
+
+    def _views(self, part: Part, row: int, count: int, seed: int, epoch: int) -> list[Tensor]:
+        source = int(part.name(row)) if self.takes == "position" else part[row]
+        seed_generators(seed, epoch, row)
+        views: list[Tensor] = []
+        while len(views) < count:
+            views += [as_tensor(view, isinstance(part, SamplePart)) for view in self._call(source)]
+        return views
+
+    def _call(self, source: Any) -> list[Any]:
+        if self.takes.endswith("picture"):
+            picture = Image.fromarray(source.permute(1, 2, 0).squeeze(2).numpy())
+            source = picture.convert("RGB") if self.takes == "RGB picture" else picture
+        elif self.takes != "position":
+            source = source / 255 if self.takes == "tensor" else source.clone()  # the code may change it
+        with self.settings.blamed(), torch.no_grad():
+            made = self.code(source, **self.options)
+        views = list(made) if isinstance(made, list | tuple) else [made]
+        if not views or not all(map(is_input, views)):
+            raise UsageError(
+                f"views: {self.settings.code} must return a tensor, an array or a PIL image, or a list of "
+                f"them, got {type(views[0] if views else made).__name__}"
+            )
+        return views
+
+    def _calls(self, part: Part, count: int) -> list[list[Tensor]]:
+        return [self._views(part, call % len(part), 1, 0, call) for call in range(count)]
+
+    def _with_what_it_takes(self, part: Part) -> tuple[Self, list[list[Tensor]]]:
+        """Give a PIL image to code that turns one into a tensor, and else a tensor if the code takes it."""
+        if isinstance(self.code, Yielded) or isinstance(part, SamplePart):
+            views = replace(self, takes="position" if isinstance(self.code, Yielded) else "sample")
+            return views, views._calls(part, TRIED)
+        pictures = PICTURES.get(part.channels, ())
+        converts = [takes for takes in pictures if replace(self, takes=takes)._converts(part)]
+        errors: dict[Takes, UsageError] = {}
+        for takes in dict.fromkeys([*converts, "tensor", *pictures]):
+            try:
+                return replace(self, takes=takes), replace(self, takes=takes)._calls(part, TRIED)
+            except UsageError as error:
+                errors[takes] = error
+        raise next(iter(errors.values()))
+
+    def _converts(self, part: Part) -> bool:
+        try:
+            with warnings.catch_warnings(action="ignore"):  # torchvision's, of what it cannot do to a picture
+                return not is_picture(self._call(part[0])[0])
+        except UsageError:
+            return False
+
+    def _check_range(self, views: Sequence[Tensor], channels: int) -> None:
+        images = self.finished(views, channels)
+        coarse = adaptive_avg_pool2d(images, 4)  # noise may leave the range
+        if ((coarse - 0.5).abs() > 0.6).float().mean() > 0.1:
+            raise UsageError(
+                f"views: {self.settings.code} gives values from {images.min():.3g} to {images.max():.3g}, "
+                "but images are in [0, 1]; leave out any normalisation, which the encoder does itself"
+            )
+
+
+def as_tensor(view: Any, is_sample: bool = False) -> Tensor:
+    """Return a view as a tensor. Images of Pillow and NumPy, (H, W, C) or (H, W), become (C, H, W)."""
+    if is_sample:
+        return as_sample(view, "views")
+    if isinstance(view, Tensor):
+        values = view.detach().as_subclass(Tensor).cpu()
+    else:
+        values = torch.from_numpy(np.array(view))
+        is_last = values.ndim == 3 and (is_picture(view) or values.shape[2] < values.shape[0])
+        values = values.permute(2, 0, 1) if is_last else values
+    return values[None] if values.ndim == 2 else values
+
+
+class FirstViews:
+    """A data set with one fixed view of each item, for one that cannot give its items unchanged.
+
+    Args:
+        yielded: the data set.
+        as_images: whether the views become 8-bit images, or stay as they are.
+    """
+
+    def __init__(self, yielded: Yielded, as_images: bool) -> None:
+        self._given, self._as_images = yielded.dataset, as_images
+        stated = set(stated_by(self._given))
+        self._undone = stated.pop() if len(stated) == 1 else None
+        self.classes = getattr(self._given, "classes", None)
+
+    def __len__(self) -> int:
+        return len(self._given)
+
+    def __getitem__(self, position: int) -> tuple[Any, Any]:
+        with generators_kept():
+            seed_generators(position)
+            views, label = views_in(self._given[position])
+        if not views:
+            raise UsageError(f"data: item {position} has no views")
+        view = as_tensor(views[0], is_sample=not self._as_images)
+        if not self._as_images or view.dtype == torch.uint8:
+            return view, label
+        values = view.float().numpy()
+        return (self._undone or Normalisation((0.0,), (1.0,))).undone(values), label
+
+
+AnyViews = Views | CalledViews
