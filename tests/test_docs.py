@@ -59,7 +59,7 @@ def test_the_examples_of_a_page_run_in_order(page, tmp_path, monkeypatch):
     monkeypatch.setattr("stopgrad.networks.patches.DRAWN", 4000)
     monkeypatch.setattr("stopgrad.adaptation.sources.LOOKED_AT", 24)
     monkeypatch.setattr("stopgrad.adaptation.plan.MOST_VIEWS", 1)
-    monkeypatch.setattr("stopgrad.training.trainer.TRIED", 2)  # steps that tell how fast this machine is
+    monkeypatch.setattr("stopgrad.training.step_time.TRIED", 2)  # steps that tell how fast this machine is
     with few_held_out(128):
         run_the_examples(page)
 

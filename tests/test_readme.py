@@ -14,7 +14,6 @@ from starlette.testclient import TestClient
 
 from stopgrad.explorer import serve
 from stopgrad.label_page.background import Background
-from stopgrad.training import trainer
 
 from .adaptation.savings import batch_quickly, narrow_encoders
 from .adaptation.tiny_networks import publish
@@ -62,7 +61,7 @@ def photos(draw, tmp_path, monkeypatch, quick_probes):
     # a process of its own would not have these changes
     monkeypatch.setattr(Background, "_in_process", lambda _, title, call, meanwhile: call())
     monkeypatch.setattr("stopgrad.explorer.serve._listening", lambda _, real=serve._listening: real(0))
-    monkeypatch.setattr(trainer, "TRIED", 2)  # steps that tell how fast this machine is
+    monkeypatch.setattr("stopgrad.training.step_time.TRIED", 2)  # steps that tell how fast this machine is
     monkeypatch.setattr("stopgrad.adaptation.plan.MOST_VIEWS", 1)
     monkeypatch.setattr("stopgrad.adaptation.plan.SHARES", (0.25,))
     monkeypatch.setattr("stopgrad.evaluation.published.MOST", 8)

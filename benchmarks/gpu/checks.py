@@ -46,7 +46,7 @@ VARIANTS = {
 def losses(bench: Bench, changes: dict[str, Any]) -> tuple[Tensor, dict[str, Any]]:
     """Return the losses of the first steps, and how the last of them was launched."""
     trainer = bench.trainer(changes)
-    steps = (trainer._step(batch)[0].loss for batch in endless(trainer))
+    steps = (trainer.take_step(batch)[0].loss for batch in endless(trainer))
     with trainer.step.replaying():
         found = list(islice(steps, STEPS - 1))
         on_gpu = trainer.fabric.device.type == "cuda"

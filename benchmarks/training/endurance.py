@@ -65,7 +65,8 @@ def train(steps: int) -> None:
             print(json.dumps({**row, "reference": reference}), flush=True)
             trainer.end_epoch()
             begun = time.perf_counter()  # evaluation is not counted
-            trainer.judge()
+            for callback in trainer.callbacks:
+                callback.on_checkpoint(trainer)
 
 
 class SameWork:

@@ -32,6 +32,7 @@ from stopgrad.stored.run import RunFolder
 from stopgrad.training.pretrain import complete, run
 from stopgrad.training.session import Session
 from stopgrad.training.setup import build_trainer
+from stopgrad.training.step_time import step_time
 from stopgrad.training.trainer import Trainer
 from stopgrad.version import VERSION
 
@@ -179,7 +180,7 @@ class _Trial:
     def speed(self, device: str) -> float:
         """Return the images per second of the default recipe."""
         settings = self._settings(device, batch_size=64)
-        return settings.batch_size / self._trainer(settings).pace()
+        return settings.batch_size / step_time(self._trainer(settings))
 
     def _adapted(self, name: str, device: str) -> RunFolder:
         """Adapt, unless the run is there. It has more views than the sample holds."""

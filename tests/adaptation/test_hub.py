@@ -128,7 +128,7 @@ def test_without_a_connection_it_says_so_and_uses_the_patch_features(stripes, tm
 def test_a_training_from_weights_is_compared_with_them_as_published(stripes, sources, tmp_path, monkeypatch):
     take(monkeypatch, "report")
     monkeypatch.setattr("stopgrad.evaluation.published.MOST", 16)
-    monkeypatch.setattr("stopgrad.training.trainer.TRIED", 2)  # steps that tell how fast this machine is
+    monkeypatch.setattr("stopgrad.training.step_time.TRIED", 2)  # steps that tell how fast this machine is
     weights, model = sources[0]["weights"], sources[0]["model"]
     few = {"name": str(stripes), "limit": 16}
     sg.pretrain(few, out=tmp_path, weights=weights, model=model, epochs=1, view_size=16, quiet=True)

@@ -28,7 +28,7 @@ SHORT = {
     "explorer.serve._run": label_a_few,
     "explorer.serve._listening": lambda _, real=serve._listening: real(0),
     "config.rules.MOST_EPOCHS": 1,
-    "training.trainer.TRIED": 2,
+    "training.step_time.TRIED": 2,
     "evaluation.published.MOST": 8,
     "adaptation.plan.MOST_VIEWS": 1,
     "adaptation.plan.SHARES": (0.25,),

@@ -349,7 +349,7 @@ def test_the_pages_thread_classifies_with_a_backbone(trained, tmp_path, monkeypa
 
 def test_a_backbone_with_a_file_of_weights_is_compared_with_its_frozen_self(tmp_path, monkeypatch, no_report):
     monkeypatch.setattr("stopgrad.evaluation.passes.Passes.pace", lambda *_, **__: (1e-3, 1e-3))
-    monkeypatch.setattr("stopgrad.training.trainer.TRIED", 2)  # steps that tell how fast this machine is
+    monkeypatch.setattr("stopgrad.training.step_time.TRIED", 2)  # steps that tell how fast this machine is
     torch.save(MODEL.state_dict(), weights := tmp_path / "weights.pt")
     summary = sg.pretrain(DATASET, out=tmp_path / "run", model=backbone(1), weights=weights, epochs=1)
     assert (summary["published"]["measure"], summary["published"]["train_images"]) == ("knn", 32)

@@ -231,7 +231,7 @@ def test_a_copy_of_labels_says_that_it_is_one(tuned, in_scratch):
 
 
 def test_a_time_limit_sets_the_steps_and_a_plan_writes_nothing(run, monkeypatch):
-    monkeypatch.setattr("stopgrad.training.trainer.TRIED", 2)
+    monkeypatch.setattr("stopgrad.training.step_time.TRIED", 2)
     monkeypatch.setattr("stopgrad.training.finetuning.run.MOST_EPOCHS", 2)
     monkeypatch.setattr(teacher, "FEWEST", 20)
     timed = TINY | {"epochs": None, "time": "1h"}

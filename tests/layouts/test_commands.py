@@ -47,7 +47,7 @@ def quick_jobs():
         adapt_briefly(patch)
         batch_quickly(patch)
         stretch_quickly(patch)
-        patch.setattr("stopgrad.training.trainer.TRIED", 2)
+        patch.setattr("stopgrad.training.step_time.TRIED", 2)
         yield
 
 

@@ -54,14 +54,14 @@ def test_evaluations_the_end_and_verdicts_never_wait_for_their_turn(
 
 @pytest.mark.parametrize("at", [3, 4])
 def test_a_signal_saves_at_once(at, saved, brief, tmp_path, monkeypatch, unmeasured):
-    step = Trainer._step
+    step = Trainer.take_step
 
     def signalled(self, batch):
         if self.state.step + 1 == at:
             signal.raise_signal(signal.SIGINT)
         return step(self, batch)
 
-    monkeypatch.setattr(Trainer, "_step", signalled)
+    monkeypatch.setattr(Trainer, "take_step", signalled)
     with pytest.raises(Interrupted):
         run(brief(evaluation={"every": 2}), tmp_path, show_progress=False)
     assert load_checkpoint(RunFolder(tmp_path).checkpoint)["step"] == at

@@ -11,6 +11,7 @@ import stopgrad as sg
 from stopgrad.config.optimizer import ScheduleSettings
 from stopgrad.lab.ledger.training import Training
 from stopgrad.stored.run import Run, RunFolder
+from stopgrad.training.callbacks.time_limit import KeepTime
 from stopgrad.training.length import Length
 from stopgrad.training.plan import Pace, Plan, TimeLimit
 from stopgrad.training.plateau import PATIENCE, Plateau
@@ -105,7 +106,7 @@ def test_a_run_keeps_to_its_time_limit_and_resumes_to_the_same_bits(
 ):
     """The plan is wrong: there is no time left at the first check. A few more steps end the schedules."""
     monkeypatch.setattr(Plan, "limit", lambda plan, seconds, started: TimeLimit(0, 0))
-    monkeypatch.setattr("stopgrad.training.trainer.LOG_EVERY", 10)
+    monkeypatch.setattr("stopgrad.training.callbacks.time_limit.EVERY", 10)
     few = {"data": {"limit": images}, "batch_size": 4, "checkpoint_minutes": 1e-9, "evaluation": {"every": 9}}
     settings = brief(method="byol", epochs=epochs, schedule={"warmup_epochs": 0}, **few)
     with copied_at(tmp_path / "whole", {cut: tmp_path / "cut"}):
@@ -123,15 +124,15 @@ def test_without_time_left_a_run_goes_on_only_while_its_learning_rate_has_to_fal
     """Of 10,000 steps. So a machine that slows down near the end does not make a long run late."""
     settings = complete(brief(epochs=1000, batch_size=4, data={"limit": 40}, schedule={"warmup_epochs": 0}))
     trainer = Training.start(settings).trainer
-    trainer.limit, trainer._began, trainer.state.step = TimeLimit(0, 0), (0.0, 0), step
-    assert trainer._last_step_in_time() == step + more
+    trainer.state.step = step
+    assert KeepTime(TimeLimit(0, 0)).last_step(trainer) == step + more
 
 
 def test_a_constant_learning_rate_needs_no_time_to_fall(brief):
     settings = complete(brief(epochs=1000, batch_size=4, data={"limit": 40}, schedule={"name": "constant"}))
     trainer = Training.start(settings).trainer
-    trainer.limit, trainer._began, trainer.state.step = TimeLimit(0, 0), (0.0, 0), 5000
-    assert trainer._last_step_in_time() == 5010
+    trainer.state.step = 5000
+    assert KeepTime(TimeLimit(0, 0)).last_step(trainer) == 5010
 
 
 @pytest.mark.parametrize(("seconds", "last"), [(1e6, 64), (1e-3, 44)])
@@ -157,13 +158,14 @@ def test_the_plan_of_a_resumed_run_keeps_its_epochs(brief, tmp_path, unmeasured,
 def test_a_slow_start_costs_a_resumed_run_no_steps(brief, monkeypatch):
     settings = complete(brief(epochs=100, batch_size=4, data={"limit": 40}))
     trainer = Training.start(settings).trainer
-    trainer.limit, trainer.longest, trainer._began = TimeLimit(950, 1000), 1000, (0.0, 99)
+    keep = KeepTime(TimeLimit(950, 1000), 1000, (0.0, 99))
 
     def length_at(step, now):
         trainer.state.step = step
         with monkeypatch.context() as patch:
-            patch.setattr("stopgrad.training.trainer.time.monotonic", lambda: now)
-            trainer._adapt_length()
+            patch.setattr("time.monotonic", lambda: now)
+            keep.on_step_end(trainer, None)
+            keep.on_epoch_end(trainer)
         return trainer.total
 
     assert length_at(100, 100.0) == 1000  # one step says nothing of the speed
@@ -174,11 +176,12 @@ def test_a_slow_start_costs_a_resumed_run_no_steps(brief, monkeypatch):
 def test_an_evaluation_soon_after_a_resume_does_not_shorten_the_run(brief, monkeypatch):
     settings = complete(brief(epochs=100, batch_size=4, data={"limit": 40}))
     trainer, now = Training.start(settings).trainer, [6.0]
-    trainer.limit, trainer.longest, trainer._began = TimeLimit(320, 320), 1000, (0.0, 80)
+    keep = KeepTime(TimeLimit(320, 320), 1000, (0.0, 80))
     trainer.state.step = 100  # 20 steps took 6 s, so the others take 270 s
-    monkeypatch.setattr("stopgrad.training.trainer.time.monotonic", lambda: now[-1])
-    monkeypatch.setattr(type(trainer), "_write_epoch_row", lambda *_: now.append(36.0))
-    trainer.end_epoch()
+    monkeypatch.setattr("time.monotonic", lambda: now[-1])
+    keep.on_step_end(trainer, None)
+    now.append(36.0)
+    keep.on_epoch_end(trainer)
     assert trainer.total == 1000
 
 
@@ -186,7 +189,7 @@ def test_an_epoch_that_was_shortened_after_a_slow_start_grows_to_use_the_time(
     brief, tmp_path, monkeypatch, unmeasured, unplanned
 ):
     fitting = iter([10, 8, 3, 4])  # the steps that fit after 5, 10, 15 and 16
-    monkeypatch.setattr("stopgrad.training.trainer.LOG_EVERY", 5)
+    monkeypatch.setattr("stopgrad.training.callbacks.time_limit.EVERY", 5)
     monkeypatch.setattr(TimeLimit, "steps", lambda *_: next(fitting))
     settings = brief(method="byol", epochs=1, batch_size=4, data={"limit": 64})
     run(settings, tmp_path / "run", show_progress=False, seconds=100)

@@ -23,7 +23,6 @@ from stopgrad.training.optimizer import build_optimizer
 from stopgrad.training.plan import Pace, Plan
 from stopgrad.training.pretrain import complete, prepare, run
 from stopgrad.training.session import Session
-from stopgrad.training.trainer import Trainer
 
 PHOTOS = Arrangement()
 FEW = {
@@ -225,7 +224,9 @@ def test_a_stopped_run_ends_with_the_same_bits_and_a_solved_layer(
     settings = resolve(FEW | {"method": "byol", "data": {"name": "digits", "limit": 12}})
     run(settings, tmp_path / "whole", show_progress=False)
     with monkeypatch.context() as patch:
-        patch.setattr(Trainer, "judge", lambda _: 1 / 0)  # after the checkpoint of the first epoch
+        patch.setattr(
+            "stopgrad.training.setup.Judge.on_checkpoint", lambda *_: 1 / 0
+        )  # after the checkpoint of the first epoch
         with pytest.raises(ZeroDivisionError):
             run(settings, tmp_path / "stopped", show_progress=False)
     before = sg.load_encoder(tmp_path / "stopped")

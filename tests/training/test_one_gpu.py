@@ -17,7 +17,7 @@ from stopgrad.training import compiled
 from stopgrad.training.pretrain import complete
 from stopgrad.training.session import Session
 from stopgrad.training.setup import build_trainer
-from stopgrad.training.trainer import TRIED
+from stopgrad.training.step_time import TRIED
 
 from ..test_examples import load
 from .replay import WAITING, Tape, tape_for_graph
@@ -72,10 +72,10 @@ def test_a_step_has_no_wait_no_graph_break_and_few_calls_of_its_own(session, mon
     torch.compile(copy.deepcopy(session.learner), backend="eager", fullgraph=True)(batch.views)
     with trainer.step.replaying():
         for _ in range(3):
-            trainer._step(batch)
+            trainer.take_step(batch)
         assert trainer.step.recorded.is_replayed
         with Tape() as step:
-            nodes, _ = trainer._step(batch)
+            nodes, _ = trainer.take_step(batch)
     with Tape() as after_step:
         session.learner.after_step(nodes, 0.5)
     assert not any(after_step.calls[name] for name in WAITING)
@@ -125,7 +125,7 @@ def test_the_script_has_the_values_and_takes_the_steps_of_the_recipe(session):
     for done in range(4):
         views = torch.rand(script.VIEWS, 8, 3, 24, 24, generator=generator)
         lr.fill_(script.learning_rate(done, trainer.total))
-        expected, _ = trainer._step(Batch(torch.arange(8), tuple(views), None))
+        expected, _ = trainer.take_step(Batch(torch.arange(8), tuple(views), None))
         found = step(session.embedder.normalise(views.flatten(0, 1)))
         torch.testing.assert_close(found, expected.loss, rtol=0, atol=2e-4)
 

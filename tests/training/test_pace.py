@@ -8,7 +8,6 @@ from stopgrad.config.resolve import resolve
 from stopgrad.data import assemble, parts
 from stopgrad.training import pace, pretrain
 from stopgrad.training.plan import Pace, Plan
-from stopgrad.training.trainer import Trainer
 
 
 @pytest.mark.parametrize(("memory", "expected"), [(2**30, (0.25, 1, 0)), (0, (8.25, 0, 1))])
@@ -17,7 +16,7 @@ def test_files_cost_time_once_or_in_every_step(memory, expected, two_folders, mo
     read, decoded = parts.read_image, []
     monkeypatch.setattr(parts, "read_image", lambda *given: decoded.append(1) or read(*given))
     monkeypatch.setattr(pace, "time", SimpleNamespace(perf_counter=lambda: len(decoded)))
-    monkeypatch.setattr(Trainer, "pace", lambda _: 0.25)
+    monkeypatch.setattr(pace, "step_time", lambda _: 0.25)
     monkeypatch.setattr(assemble, "MEMORY", memory)
     data = {"name": str(two_folders(16)), "workers": 0}
     plan = pretrain.plan(resolve({"data": data, "recipe": "digits", "batch_size": 8, "device": "cpu"}))

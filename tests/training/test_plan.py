@@ -30,7 +30,7 @@ TINY = {
 
 @pytest.fixture(autouse=True)
 def _few_steps_timed(monkeypatch):
-    monkeypatch.setattr("stopgrad.training.trainer.TRIED", 2)
+    monkeypatch.setattr("stopgrad.training.step_time.TRIED", 2)
 
 
 @pytest.fixture(scope="module")

@@ -32,7 +32,7 @@ def trained(brief, in_one_thread):
         with trainer.step.replaying():
             for epoch in range(2):
                 for batch in trainer.batches.epoch(epoch):
-                    trainer._step(batch)
+                    trainer.take_step(batch)
             is_replayed = trainer.step.recorded is not None and trainer.step.recorded.is_replayed
         state = trainer.state.state_dict()
         return is_replayed, {name: state[name] for name in ("learner", "probe", "loss_sum")}

@@ -115,6 +115,12 @@ def pretrain(
     tile: Tile = None,
     objects: Objects = None,
     stages: Stages = None,
+    callback: Annotated[
+        list[str] | None, typer.Option(metavar="FILE.py:NAME", help="Your own callback. Can be repeated.")
+    ] = None,
+    logger: Annotated[
+        list[str] | None, typer.Option(metavar="FILE.py:NAME", help="A logger of Lightning. Can be repeated.")
+    ] = None,
 ) -> None:
     """Train an encoder without labels. Then measure how good it is, and write a report."""
     changes = flags.settings_of({**locals(), "fit": None})
@@ -132,6 +138,8 @@ def pretrain(
             time=time,
             plan=plan,
             quiet=quiet,
+            callbacks=callback or None,
+            logger=logger,
             **changes,
         )
     if not summary:  # not the first process of a distributed run

@@ -33,6 +33,9 @@ from stopgrad.runs.time_limit import seconds_of
 from stopgrad.starting_weights import check_weights
 from stopgrad.stored.run import RunFolder
 from stopgrad.training import pretrain as training
+from stopgrad.training.callbacks.callback import Callback
+from stopgrad.training.callbacks.loggers import Loggers
+from stopgrad.training.callbacks.own import OwnCallbacks, objects_of
 from stopgrad.training.given import given_settings
 
 
@@ -63,6 +66,8 @@ def pretrain(
     recipe: str | None = None,
     on_collapse: flags.OnCollapse | None = None,
     stop_when_flat: bool | None = None,
+    callbacks: Callback | str | Sequence[Callback | str] | None = None,
+    logger: Any = None,
     config: str | Path | None = None,
     resume: bool = False,
     preflight: bool = False,
@@ -109,6 +114,8 @@ def pretrain(
         recipe: the defaults to use: "auto", "paper", or the name of a recipe, such as "digits-smoke".
         on_collapse: what to do when the training fails: "warn", "stop" or "rescue".
         stop_when_flat: whether to end the training early once the encoder stops improving.
+        callbacks: your own `Callback`, or several.
+        logger: one of Lightning's loggers, or several. It gets the settings and all figures.
         config: YAML file of settings, such as another run's ``config.yaml``; the other arguments override it.
         resume: whether to continue the run in ``out`` from its last checkpoint, or start one if there is
             none. Jobs that torchrun may restart or that SLURM has requeued always resume.
@@ -146,6 +153,8 @@ def pretrain(
         changes = merge({"encoder": {"first_layer": "random", "stem": "auto"}}, changes)
     if fit is not None:
         changes = merge({"encoder": {"resize": {"fit": fit}}}, changes)
+    own = None if callbacks is None else OwnCallbacks(objects_of(callbacks, "callbacks"))
+    loggers = Loggers(objects_of(logger or None, "logger"))
     new_runs.check_out(out)
     resume = new_runs.resumes(resume, out)
     seconds = None if time is None else seconds_of(time)
@@ -188,6 +197,8 @@ def pretrain(
             seconds=seconds,
             again=again,
             module=module,
+            callbacks=own,
+            loggers=loggers,
         )
         if summary:
             with phase("Writing the report"):

@@ -3,7 +3,7 @@
 Legend: B the joint batch of all processes, D width of the projection.
 """
 
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -89,7 +89,7 @@ def attributes_of(learner: nn.Module) -> dict[str, dict[str, Any]]:
     found = {}
     for name, module in _users_modules(learner).items():
         own = {key: value for key, value in vars(module).items() if key not in OF_EVERY_MODULE}
-        found[name] = {key: _moved(value, None) for key, value in own.items() if _can_be_saved(value)}
+        found[name] = {key: moved(value, None) for key, value in own.items() if can_be_saved(value)}
     return found
 
 
@@ -100,7 +100,7 @@ def restore_attributes(
     for name, module in _users_modules(learner).items():
         for key, value in saved.get(name, {}).items():
             first = vars(module).get(key)
-            value = _moved(value, first.device if isinstance(first, Tensor) else device)
+            value = moved(value, first.device if isinstance(first, Tensor) else device)
             vars(module)[key] = deque(value, first.maxlen) if isinstance(first, deque) else value
 
 
@@ -115,17 +115,19 @@ def _users_modules(learner: nn.Module) -> dict[str, nn.Module]:
     }
 
 
-def _can_be_saved(value: object) -> bool:
-    if type(value) is dict:
-        return _can_be_saved([*value, *value.values()])
+def can_be_saved(value: object) -> bool:
+    """Whether a checkpoint can hold a value, and be opened again without running code."""
+    if type(value) in (dict, OrderedDict) and isinstance(value, dict):
+        return can_be_saved([*value, *value.values()])
     if isinstance(value, list | tuple | deque):
-        return type(value) in (list, tuple, deque) and all(map(_can_be_saved, value))
+        return type(value) in (list, tuple, deque) and all(map(can_be_saved, value))
     return value is None or type(value) in (bool, int, float, str, Tensor)
 
 
-def _moved(value: Any, device: torch.device | None) -> Any:
+def moved(value: Any, device: torch.device | None) -> Any:
+    """Return what `can_be_saved` in new lists and dictionaries, with its tensors on a device."""
     if isinstance(value, dict):
-        return {key: _moved(inner, device) for key, inner in value.items()}
+        return {key: moved(inner, device) for key, inner in value.items()}
     if isinstance(value, list | tuple | deque):
-        return (tuple if isinstance(value, tuple) else list)(_moved(inner, device) for inner in value)
+        return (tuple if isinstance(value, tuple) else list)(moved(inner, device) for inner in value)
     return value.detach().to(device) if isinstance(value, Tensor) else value

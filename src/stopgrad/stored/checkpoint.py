@@ -43,6 +43,7 @@ class Checkpoint(TypedDict, total=False):
     scaler: dict[str, Any]
     rng: dict[str, Tensor]
     monitor: dict[str, Any]
+    callbacks: dict[str, dict[str, Any]]
 
 
 _REQUIRED = {"settings": dict, "data": list, "learner": dict, "step": int}

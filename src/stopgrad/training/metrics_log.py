@@ -56,14 +56,15 @@ def _summary(row: Mapping[str, Any]) -> Any:
 
     return Summary(
         value=[
-            Summary.Value(tag=f"{row['kind']}/{name}", simple_value=value) for name, value in _scalars(row)
+            Summary.Value(tag=f"{row['kind']}/{name}", simple_value=value) for name, value in scalars_of(row)
         ]
     )
 
 
-def _scalars(row: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, float]]:
+def scalars_of(row: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, float]]:
+    """Yield the numbers of a row, nested ones under their dotted names."""
     for key, value in row.items():
         if isinstance(value, Mapping):
-            yield from _scalars(value, f"{prefix}{key}.")
+            yield from scalars_of(value, f"{prefix}{key}.")
         elif isinstance(value, int | float) and key != "step":
             yield prefix + key, value

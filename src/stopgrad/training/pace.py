@@ -21,6 +21,7 @@ from stopgrad.runs.fabric import Fabric
 from stopgrad.training.plan import Pace
 from stopgrad.training.session import Session
 from stopgrad.training.setup import build_trainer
+from stopgrad.training.step_time import step_time
 from stopgrad.training.teacher import Teaching
 
 TRIED = 256
@@ -58,7 +59,7 @@ def measure_pace(
 
 
 def _of_networks(session: Session) -> Pace:
-    step = build_trainer(session, None, None, only_speed=True).pace()
+    step = step_time(build_trainer(session, None, None, only_speed=True))
     learner, part, teacher = session.evaluated(), session.dataset.val, 0.0
     # this pass also loads the kernels of a GPU
     same = same_in_both_modes(learner, session.embedder, materialise(part, 2, session.settings.view_size))

@@ -3,7 +3,7 @@
 import logging
 import math
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -35,16 +35,19 @@ from stopgrad.runs.whereabouts import present_settings
 from stopgrad.starting_weights import Start, read_start, saved_start
 from stopgrad.stored.checkpoint import Checkpoint, load_checkpoint, restore_weights
 from stopgrad.stored.run import RunFolder
+from stopgrad.training.callbacks.callback import Callback
+from stopgrad.training.callbacks.loggers import Loggers
+from stopgrad.training.callbacks.own import OwnCallbacks, check_given
+from stopgrad.training.callbacks.rescue import Collapsed, can_rescue, rescued
 from stopgrad.training.compiled import check_compile
 from stopgrad.training.finish import finish
 from stopgrad.training.first_batch import check_first_batch
 from stopgrad.training.pace import measure_pace, work_of
 from stopgrad.training.plan import Plan, TimeLimit
-from stopgrad.training.recovery import rescued
 from stopgrad.training.rescue import read_rescues
 from stopgrad.training.session import Session
 from stopgrad.training.setup import build_trainer, introduce
-from stopgrad.training.trainer import Collapsed, Diverged, Trainer
+from stopgrad.training.trainer import Diverged, Trainer
 
 log = logging.getLogger(__name__)
 
@@ -65,6 +68,8 @@ def run(
     seconds: float | None = None,
     again: Again | None = None,
     module: nn.Module | None = None,
+    callbacks: OwnCallbacks | None = None,
+    loggers: Loggers | None = None,
 ) -> dict[str, Any]:
     """Pretrain, evaluate and export; return the summary that is written to `summary.json`.
 
@@ -78,6 +83,7 @@ def run(
             machine becomes slower or faster. A resumed run can only become shorter.
         again: creates the settings with the epochs that fit ``seconds``. By default, only these are changed.
         module: the user's own network, if the settings name one; see `template_of`.
+        callbacks, loggers: the user's own.
 
     Raises:
         UsageError: for settings that cannot work here, before any file is written; for a fault found by the
@@ -91,6 +97,8 @@ def run(
     if not new:
         settings, again = _for_work(settings, again, read_yaml(folder.config).get("work"))
     settings, checkpoint = _where_to_resume(folder, settings, resume)
+    if checkpoint is not None:
+        check_given(checkpoint.get("callbacks", {}), callbacks)
     if settings.has_start and folder.config.exists() and folder.start.exists():
         start: Start | None = saved_start(folder.start)
     else:
@@ -123,7 +131,12 @@ def run(
             session = Session.open(settings, fabric, start, seen_labels, module)
         if checkpoint is not None:
             _check_images(DataFacts(*checkpoint["data"]), session.facts)
-        return _run(session, folder, checkpoint, check, limit, _comparison_time(seconds))
+        loggers = loggers or Loggers(())
+        with loggers.opened():
+            own = [*([callbacks] if callbacks else []), loggers]
+            summary = _run(session, folder, checkpoint, check, limit, _comparison_time(seconds), own)
+            loggers.send("summary", summary)
+        return summary
 
 
 def plan(
@@ -224,18 +237,18 @@ def _run(
     check: bool,
     limit: TimeLimit | None,
     comparison: float,
+    callbacks: Sequence[Callback],
 ) -> dict[str, Any]:
     warnings = check_first_batch(session) if check else []
-    is_resumed = checkpoint is not None
+    is_new = checkpoint is None
     while True:
-        trainer = build_trainer(session, folder, checkpoint)
-        trainer.limit, trainer.longest = limit, trainer.total if is_resumed else None
+        trainer = build_trainer(session, folder, checkpoint, first=callbacks, limit=limit, may_grow=is_new)
         introduce(session, trainer.state.step)
         for warning in warnings:
             log.warning("preflight: %s", warning)
         warnings = []
         loss, diverged_at, failure = train_to_end(trainer)
-        if failure is None or not trainer.rescuable(failure):
+        if failure is None or not can_rescue(session, folder, failure):
             compiled = None if trainer.step.compiled is None else trainer.step.compiled.mode
             return finish(
                 session, folder, loss=loss, diverged_at=diverged_at, compiled=compiled, comparison=comparison

@@ -1,7 +1,7 @@
 """Set up the training loop of a session: its state, its teacher and its folder."""
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import torch
@@ -24,14 +24,20 @@ from stopgrad.stored.checkpoint import Checkpoint
 from stopgrad.stored.run import Run, RunFolder
 from stopgrad.training.batch_norm import join_batch_norm
 from stopgrad.training.batch_parts import advice, fitting_parts, spare_memory
+from stopgrad.training.callbacks.callback import Callback
+from stopgrad.training.callbacks.last_layer import SolveLastLayer
+from stopgrad.training.callbacks.plateau import StopWhenFlat
+from stopgrad.training.callbacks.rescue import Judge
+from stopgrad.training.callbacks.start import CompareWithStart
+from stopgrad.training.callbacks.time_limit import KeepTime
 from stopgrad.training.chores import Chore
 from stopgrad.training.compiled import Compiled, compile_mode, is_recorded
 from stopgrad.training.distributed import settle_buckets
 from stopgrad.training.dropout import join_dropout
 from stopgrad.training.metrics_log import MetricsLog
 from stopgrad.training.optimizer import build_optimizer
+from stopgrad.training.plan import TimeLimit
 from stopgrad.training.progress import Progress
-from stopgrad.training.recovery import rescuable
 from stopgrad.training.session import Session
 from stopgrad.training.side_by_side import SideBySide, TwoThreads, runs_side_by_side
 from stopgrad.training.state import TrainState
@@ -44,11 +50,20 @@ log = logging.getLogger(__name__)
 
 
 def build_trainer(
-    session: Session, folder: RunFolder | None, checkpoint: Checkpoint | None, *, only_speed: bool = False
+    session: Session,
+    folder: RunFolder | None,
+    checkpoint: Checkpoint | None,
+    *,
+    only_speed: bool = False,
+    first: Sequence[Callback] = (),
+    limit: TimeLimit | None = None,
+    may_grow: bool = True,
 ) -> Trainer:
     """Create the training loop at the step of the checkpoint, and set up the run folder, if there is one.
 
     With ``only_speed``, a teacher keeps its random weights: its steps take as long, but teach nothing.
+    ``first`` are callbacks that run before ours. A time ``limit`` may lower the number of steps, and
+    raise it if the run ``may_grow``.
     """
     settings, fabric, learner, fresh = session.settings, session.fabric, session.learner, checkpoint is None
     if folder is not None and fresh and settings.evaluation.calibrated and not settings.has_start:
@@ -61,6 +76,8 @@ def build_trainer(
     if checkpoint is not None:
         assert folder is not None
         _restore(state, monitor, folder, checkpoint)
+        for callback in first:
+            callback.load_state_dict(checkpoint.get("callbacks", {}))
     taught = _prepare_teacher(session, fresh and not only_speed)
     progress = Progress(state.length.last or settings.epochs * len(batches), done=state.step)
     step = Step(
@@ -84,7 +101,6 @@ def build_trainer(
         batches=batches,
         step=step,
         evaluate=evaluator(session, state),
-        conclude=lambda: session.solve(learner),
         monitor=monitor,
         progress=progress,
         reading=Chore(wait),
@@ -92,6 +108,14 @@ def build_trainer(
         evaluating=Chore(wait),
         saved_step=state.step,
     )
+    trainer.callbacks = [
+        *first,
+        CompareWithStart(),
+        *([StopWhenFlat()] if settings.stop_when_flat else []),
+        *([] if limit is None else [KeepTime(limit, None if may_grow else trainer.total)]),
+        SolveLastLayer(session),
+        *([] if folder is None else [Judge(session, folder)]),
+    ]
     if folder is not None:
         sample = ViewSample.of(session.dataset, session.views, session.embedder.resize, settings.seed)
         of_images = sample.facts | size_facts(session.dataset)
@@ -101,7 +125,6 @@ def build_trainer(
             sample.show(folder.sheet)
             trainer.metrics = MetricsLog(folder, -1 if fresh else state.step)
             trainer.metrics.start(state.step, trainer.epoch, facts_of(settings) | of_images)
-        trainer.rescuable = rescuable(session, folder)
         if step.parts > settings.accumulate and fabric.is_global_zero:
             warn(f"to fit the memory, {advice(settings.batch_size // fabric.world_size, step.parts)}")
     return trainer

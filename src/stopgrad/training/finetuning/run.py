@@ -38,6 +38,7 @@ from stopgrad.training.pretrain import train_to_end
 from stopgrad.training.results import minutes_of, throughput_of
 from stopgrad.training.session import Session
 from stopgrad.training.setup import build_trainer, introduce
+from stopgrad.training.step_time import step_time
 
 NEIGHBOURS = 1500
 """Number of images without a label that the network's classifier gets for the comparison."""
@@ -78,7 +79,7 @@ def seconds_of_step(
     """Measure the mean time of a training step. All processes must call it together."""
     with phase("Measuring the speed of this machine", kept=False):
         session = open_session(settings, fabric, training_set, None, module)
-        seconds: float = fabric.broadcast(build_trainer(session, None, None).pace())
+        seconds: float = fabric.broadcast(step_time(build_trainer(session, None, None)))
     assert settings.self_training is not None
     if fabric.device.type != "cpu":  # there, the moving average has its pass from the first step on
         return seconds
@@ -119,9 +120,8 @@ def run(
     if not settings.schedule.warmup_epochs or steps is not None:
         settings = settings.but(schedule=settings.schedule.but(warmup_epochs=WARMUP * settings.epochs))
     session = open_session(settings, fabric, training_set, folder, module)
-    trainer = build_trainer(session, folder, checkpoint)
+    trainer = build_trainer(session, folder, checkpoint, limit=limit)
     if steps is not None:
-        trainer.limit = limit
         trainer.end_at(steps, "to keep to the time limit")
     assert isinstance(trainer.batches, Curriculum)
     learner = session.learner

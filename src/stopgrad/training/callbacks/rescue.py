@@ -1,12 +1,14 @@
-"""Carry out a rescue (see `stopgrad.training.rescue`) during a training."""
+"""Notice a failure during a training, and stop it or carry out a rescue (see `stopgrad.training.rescue`)."""
 
 import logging
-from collections.abc import Callable
+import shutil
 
+from stopgrad._utils.files import whole_file
 from stopgrad.config.schema import apply_changes
-from stopgrad.diagnostics.diagnosis import Diagnosis
+from stopgrad.diagnostics.diagnosis import COLLAPSES, Diagnosis
 from stopgrad.stored.checkpoint import Checkpoint, load_checkpoint
 from stopgrad.stored.run import RunFolder
+from stopgrad.training.callbacks.callback import Callback
 from stopgrad.training.rescue import (
     MOST,
     Rescue,
@@ -16,15 +18,49 @@ from stopgrad.training.rescue import (
     write_rescues,
 )
 from stopgrad.training.session import Session
+from stopgrad.training.trainer import Trainer
 
 log = logging.getLogger(__name__)
 
 
-def rescuable(session: Session, folder: RunFolder) -> Callable[[Diagnosis], bool]:
-    """Return a function that decides whether the run can be rescued from a failure."""
-    done = session.fabric.broadcast(len(read_rescues(folder)[0]))
-    asked = session.settings.on_collapse == "rescue" and done < MOST
-    return lambda found: asked and first_fix(found, session.settings) is not None
+class Collapsed(RuntimeError):
+    """The readings show a failure, and the settings ask to stop or to rescue the run. It has been saved."""
+
+    def __init__(self, diagnosis: Diagnosis, step: int):
+        super().__init__(f"stopped after step {step}: {diagnosis.advice()}")
+        self.diagnosis = diagnosis
+
+
+def can_rescue(session: Session, folder: RunFolder, found: Diagnosis) -> bool:
+    """Whether the run is to be rescued from this failure. All processes must call it together."""
+    if session.settings.on_collapse != "rescue":
+        return False
+    done: int = session.fabric.broadcast(len(read_rescues(folder)[0]))
+    return done < MOST and first_fix(found, session.settings) is not None
+
+
+class Judge(Callback):
+    """Judges the readings after each saved epoch, and does what `RunSettings.on_collapse` asks for."""
+
+    def __init__(self, session: Session, folder: RunFolder) -> None:
+        self._session, self._folder = session, folder
+
+    def on_epoch_end(self, trainer: Trainer) -> None:
+        trainer.must_save |= trainer.settings.on_collapse != "warn"
+
+    def on_checkpoint(self, trainer: Trainer) -> None:
+        """Log a warning if the readings show a failure, or raise `Collapsed`."""
+        found, policy = trainer.monitor.verdict(), trainer.settings.on_collapse
+        if found.verdict == "healthy":
+            if policy == "rescue" and trainer.fabric.is_global_zero:
+                with whole_file(self._folder.healthy) as copy:
+                    shutil.copyfile(self._folder.checkpoint, copy)
+            return
+        if (policy == "stop" and found.verdict in COLLAPSES) or can_rescue(
+            self._session, self._folder, found
+        ):
+            raise Collapsed(found, trainer.global_step)
+        log.warning("%s", found.advice())
 
 
 def rescued(

@@ -1,0 +1,19 @@
+"""Solve the encoder's last layer after the last step, see `EncoderSettings.last_layer`."""
+
+from dataclasses import dataclass
+
+from stopgrad.diagnostics.diagnosis import COLLAPSES
+from stopgrad.training.callbacks.callback import Callback
+from stopgrad.training.session import Session
+from stopgrad.training.trainer import Trainer
+
+
+@dataclass
+class SolveLastLayer(Callback):
+    """Solves it before the last checkpoint, unless the training has collapsed."""
+
+    session: Session
+
+    def on_epoch_end(self, trainer: Trainer) -> None:
+        if trainer.global_step == trainer.total and trainer.monitor.verdict().verdict not in COLLAPSES:
+            self.session.solve(trainer.learner)
