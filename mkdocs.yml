@@ -89,6 +89,7 @@ nav:
       - tutorials/methods.ipynb
       - tutorials/collapse.ipynb
       - guides/pretrain.md
+      - guides/own_method.md
       - guides/sweep.md
       - guides/your_loop.md
       - guides/diagnosis.md
@@ -117,6 +118,7 @@ nav:
       - Adapting and training:
           - reference/adapt.md
           - reference/methods.md
+          - reference/own_code.md
           - reference/recipes.md
           - reference/migrating.md
           - reference/verdicts.md

@@ -2,10 +2,12 @@
 
 import importlib.util
 import re
+import runpy
+import sys
 from contextlib import redirect_stdout
 from io import StringIO
 from pathlib import Path
-from types import ModuleType
+from types import ModuleType, SimpleNamespace
 
 import pytest
 import torch
@@ -243,3 +245,14 @@ def test_the_documentation_quotes_an_example_word_for_word(file, quote):
 
 def test_the_documentation_quotes_both_libraries():
     assert {file for file, _ in QUOTES} == {"examples/lightning_module.py", "examples/lightly_module.py"}
+
+
+def test_the_example_with_series_runs_on_series_of_its_shape(tmp_path, monkeypatch, capsys, quick_probes):
+    series, pretrain = torch.randn(90, 1, 427).double().numpy(), sg.pretrain
+    leaves = SimpleNamespace(load_osuleaf=lambda return_type: (series, ["1", "2", "3"] * 30))
+    monkeypatch.setitem(sys.modules, "sktime.datasets", leaves)
+    monkeypatch.setattr(sg, "pretrain", lambda *given, **named: pretrain(*given, epochs=1, **named))
+    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
+    monkeypatch.chdir(tmp_path)
+    runpy.run_path(str(EXAMPLES / "time_series.py"), run_name="__main__")
+    assert capsys.readouterr().out.endswith("(90, 128)\n")

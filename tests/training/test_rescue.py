@@ -22,7 +22,8 @@ from stopgrad.methods.target_modules import EmaTarget
 from stopgrad.runs.build import DataFacts, build_learner
 from stopgrad.stored.checkpoint import load_checkpoint
 from stopgrad.stored.run import Run, RunFolder
-from stopgrad.training import recovery, validation
+from stopgrad.training import validation
+from stopgrad.training.callbacks import rescue as recovery
 from stopgrad.training.pretrain import run
 from stopgrad.training.rescue import first_fix, read_rescues, transplant
 from stopgrad.training.state import TrainState
