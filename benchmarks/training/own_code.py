@@ -21,7 +21,7 @@ from typing import Any
 import torch
 from torch import Tensor, nn
 
-from benchmarks.harness import spread
+from benchmarks.harness import in_turns, spread
 from benchmarks.training.byol_epoch.cases import TAU, Case, cases
 from benchmarks.training.byol_epoch.peer import Lightly
 from stopgrad.config.own_code import with_own_code
@@ -72,16 +72,14 @@ def ours(case: Case, dataset: Dataset, **own: Any) -> Turn:
 
 def compare(sides: dict[str, Turn], steps: int, turns: int, clock: Callable[[], float]) -> None:
     """Print the time of a step on each side, and its ratio to that of the first side in the same turn."""
-    times: dict[str, list[float]] = {name: [] for name in sides}
-    for _ in range(1 + turns):
-        for name, turn in sides.items():
-            began = clock()
-            turn(steps)
-            times[name].append(1000 * (clock() - began) / steps)
+    times = in_turns({name: partial(turn, steps) for name, turn in sides.items()}, 1 + turns, clock)
     first = next(iter(times.values()))[1:]
     for name, (_, *own) in times.items():
         ratios = [mine / theirs for mine, theirs in zip(own, first, strict=True)]
-        print(f"  {name:<16}{statistics.median(own):8.1f} ms   ratio {spread(ratios, '.3f')}", flush=True)
+        print(
+            f"  {name:<16}{1000 * statistics.median(own) / steps:8.1f} ms   ratio {spread(ratios, '.3f')}",
+            flush=True,
+        )
 
 
 def main() -> None:

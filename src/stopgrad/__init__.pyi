@@ -39,6 +39,6 @@ from .methods.predictors.fixed_point import solve as solve
 from .methods.target_modules import EmaTarget as EmaTarget
 from .postmortem.compare import compare as compare
 from .postmortem.diagnose import diagnose as diagnose
-from .training.callbacks.callback import Callback as Callback
+from .training.trainer import Callback as Callback
 
 __version__: str

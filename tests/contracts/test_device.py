@@ -176,7 +176,7 @@ def test_a_step_never_waits(changes, monkeypatch):
         two_batches = list(own.batches.epoch(0))
     for batch in two_batches:
         with NeverWaits():
-            nodes, _ = own._step(batch)
+            nodes, _ = own.take_step(batch)
         assert nodes.loss.device == META
     assert own.state.step == 2
 

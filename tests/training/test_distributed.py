@@ -138,6 +138,19 @@ def test_two_compiled_processes_equal_eager_ones(tmp_path):
         torch.testing.assert_close(second[name], w, rtol=1e-4, atol=1e-5, msg=name)
 
 
+def test_two_processes_train_a_users_method_and_views_as_one_does(tmp_path, forks, quick, monkeypatch):
+    monkeypatch.setattr(sys, "path", list(sys.path))
+    (tmp_path / "mine.py").write_text("import torch\ndef views(x):\n    return x + 0.1 * torch.randn_like(x)")
+    method, views = f"{Path(__file__).parents[2]}/examples/own_method.py:method", f"{tmp_path}/mine.py:views"
+    few = ["--set", "data.limit=128", "--set", "data.workers=0", "--set", "terms.decorrelation.weight=10"]
+    own = ["--method", method, "--set", f"views={views}", "--lr", "0.05", *few, "--out", tmp_path / "2"]
+    forks.run("stopgrad", "pretrain", "--quiet", *SMALL, *own, launcher="torchrun", world=2)
+    config = RunFolder(tmp_path / "2").config
+    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
+    jobs.pretrain(method=method, views=views, out=tmp_path / "1", config=config, quiet=True)
+    torch.testing.assert_close(learner(tmp_path / "2"), learner(tmp_path / "1"), rtol=1e-3, atol=2e-4)
+
+
 def wait_for_steps(folder, steps):
     deadline = time.monotonic() + 120
     while time.monotonic() < deadline:

@@ -107,6 +107,7 @@ def test_a_run_keeps_to_its_time_limit_and_resumes_to_the_same_bits(
     """The plan is wrong: there is no time left at the first check. A few more steps end the schedules."""
     monkeypatch.setattr(Plan, "limit", lambda plan, seconds, started: TimeLimit(0, 0))
     monkeypatch.setattr("stopgrad.training.callbacks.time_limit.EVERY", 10)
+    monkeypatch.setattr("stopgrad.training.trainer.LOG_EVERY", 10)
     few = {"data": {"limit": images}, "batch_size": 4, "checkpoint_minutes": 1e-9, "evaluation": {"every": 9}}
     settings = brief(method="byol", epochs=epochs, schedule={"warmup_epochs": 0}, **few)
     with copied_at(tmp_path / "whole", {cut: tmp_path / "cut"}):

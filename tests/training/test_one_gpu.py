@@ -17,7 +17,7 @@ from stopgrad.training import compiled
 from stopgrad.training.pretrain import complete
 from stopgrad.training.session import Session
 from stopgrad.training.setup import build_trainer
-from stopgrad.training.step_time import TRIED
+from stopgrad.training.step_time import TRIED, _on_gpu
 
 from ..test_examples import load
 from .replay import WAITING, Tape, tape_for_graph
@@ -148,5 +148,5 @@ def test_the_speed_on_a_gpu_is_that_of_replayed_steps(session, monkeypatch):
     trainer, passes = build_trainer(session, None, None), []
     trainer.step.records = True
     session.learner.encoder.register_forward_hook(lambda module, *_: passes.append(module.training))
-    assert 0 < trainer._pace_on_gpu() < 10
+    assert 0 < _on_gpu(trainer) < 10
     assert (trainer.state.step, sum(passes), len(trainer.monitor.readings)) == (3 + TRIED, 3, 1)

@@ -43,7 +43,11 @@ def test_defaults_are_as_said():
     """Each can be set to the default that the reference names, which changes nothing."""
     checked = 0
     for group, setting in ALL:
-        if setting.default in ("", "needed", "by the recipe") or "[" in setting.path or group.path == "views":
+        if (
+            setting.default in ("", "needed", "by the recipe", "from your code")
+            or "[" in setting.path
+            or group.path == "views"
+        ):
             continue
         base = {group.path: {"kind": group.kind[5:]}} if group.kind else {}
         # it may be null, and any of its settings creates it

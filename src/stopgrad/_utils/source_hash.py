@@ -182,7 +182,7 @@ def _source(function: FunctionType) -> str | None:
     ]
     for node in ast.walk(tree):
         if isinstance(node, ast.FunctionDef) and same:
-            first = min(one.lineno for one in (node, *node.decorator_list))
+            first = min([node.lineno, *(decorator.lineno for decorator in node.decorator_list)])
             if (node.name, first) == (code.co_name, same[0].co_firstlineno):
                 node.body = node.body[ast.get_docstring(node) is not None :] or [ast.Pass()]
                 return ast.unparse(node)

@@ -214,9 +214,11 @@ FOR_FIRST_STAGES = merge(_OWN_IMAGES, {
 })  # fmt: skip
 
 SAMPLES = "samples"
-# For a user's own encoder and views, on inputs that are no images. No view_size applies to them.
+# For a user's own encoder and views, on inputs that are no images. Views and their size are for images only.
 OF_SAMPLES: dict[str, Any] = {
-    "view_size": 4,
+    "views": "mild",
+    "view_size": 32,
+    "encoder": {"name": "resnet-s"},
     "projector": {"hidden": (256,), "out": 64},
     "predictor": {"mlp": {"hidden": 256}},
     "target": {"ema": {"tau": 0.99}},

@@ -12,6 +12,7 @@ import yaml
 from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 
+from stopgrad._utils.own_names import OWN
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.config.layers import KINDS
 from stopgrad.config.messages import models_in, tag_field
@@ -123,6 +124,7 @@ def _groups(path: str, model: type[BaseModel], kind: str = "", recipes: bool = T
         if not field.exclude
         and prefix + name not in ONLY_FOR_OLD_RUNS
         and (not kind or name != tag_field(model))
+        and field.default != OWN
     }
     settings = tuple(_setting(f"{prefix}{name}", field, recipes) for name, field in fields.items())
     says = " ".join((model.__doc__ or "").partition("\n\n")[0].split())  # the first paragraph

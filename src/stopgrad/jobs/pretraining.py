@@ -33,10 +33,10 @@ from stopgrad.runs.time_limit import seconds_of
 from stopgrad.starting_weights import check_weights
 from stopgrad.stored.run import RunFolder
 from stopgrad.training import pretrain as training
-from stopgrad.training.callbacks.callback import Callback
 from stopgrad.training.callbacks.loggers import Loggers
 from stopgrad.training.callbacks.own import OwnCallbacks, objects_of
 from stopgrad.training.given import given_settings
+from stopgrad.training.trainer import Callback
 
 
 @job()

@@ -353,7 +353,10 @@ def _convnet_m(channels: int) -> nn.Module:
 def takes_size(encoder: Encoder, size: int) -> bool:
     """Whether an encoder gives its vectors for images of this size too."""
     try:
-        return _measure_width(encoder.body, encoder.settings.name, encoder.channels, size) == encoder.width
+        return (
+            _measure_width(encoder.body, encoder.settings.name, (encoder.channels, size, size))
+            == encoder.width
+        )
     except UsageError:
         return False
     finally:

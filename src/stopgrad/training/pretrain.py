@@ -35,7 +35,6 @@ from stopgrad.runs.whereabouts import present_settings
 from stopgrad.starting_weights import Start, read_start, saved_start
 from stopgrad.stored.checkpoint import Checkpoint, load_checkpoint, restore_weights
 from stopgrad.stored.run import RunFolder
-from stopgrad.training.callbacks.callback import Callback
 from stopgrad.training.callbacks.loggers import Loggers
 from stopgrad.training.callbacks.own import OwnCallbacks, check_given
 from stopgrad.training.callbacks.rescue import Collapsed, can_rescue, rescued
@@ -47,7 +46,7 @@ from stopgrad.training.plan import Plan, TimeLimit
 from stopgrad.training.rescue import read_rescues
 from stopgrad.training.session import Session
 from stopgrad.training.setup import build_trainer, introduce
-from stopgrad.training.trainer import Diverged, Trainer
+from stopgrad.training.trainer import Callback, Diverged, Trainer
 
 log = logging.getLogger(__name__)
 

@@ -24,7 +24,6 @@ from stopgrad.stored.checkpoint import Checkpoint
 from stopgrad.stored.run import Run, RunFolder
 from stopgrad.training.batch_norm import join_batch_norm
 from stopgrad.training.batch_parts import advice, fitting_parts, spare_memory
-from stopgrad.training.callbacks.callback import Callback
 from stopgrad.training.callbacks.last_layer import SolveLastLayer
 from stopgrad.training.callbacks.plateau import StopWhenFlat
 from stopgrad.training.callbacks.rescue import Judge
@@ -43,7 +42,7 @@ from stopgrad.training.side_by_side import SideBySide, TwoThreads, runs_side_by_
 from stopgrad.training.state import TrainState
 from stopgrad.training.step import Step
 from stopgrad.training.teacher import Teaching, fill_teacher
-from stopgrad.training.trainer import Trainer
+from stopgrad.training.trainer import Callback, Trainer
 from stopgrad.training.validation import evaluator
 
 log = logging.getLogger(__name__)

@@ -1,6 +1,7 @@
 """Data sets that yield their own views: several in each item, or another one each time they are read."""
 
 import copy
+import math
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
@@ -23,7 +24,7 @@ def is_picture(value: object) -> bool:
 
 def is_input(value: object) -> bool:
     """Whether a value can be the input of an encoder, unlike a label."""
-    return is_picture(value) or (isinstance(value, Tensor | np.ndarray) and np.prod(value.shape) > 1)
+    return is_picture(value) or (isinstance(value, Tensor | np.ndarray) and math.prod(value.shape) > 1)
 
 
 def views_in(item: Any) -> tuple[list[Any], Any]:

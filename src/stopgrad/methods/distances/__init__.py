@@ -43,7 +43,7 @@ def _kinds() -> dict[str, type[Distance]]:
     }
 
 
-DISTANCES = {"cosine": Cosine, **_kinds()}
+DISTANCES: dict[str, type[Distance]] = {"cosine": Cosine, **_kinds()}
 
 if TYPE_CHECKING:
     DistanceSettings = Distance

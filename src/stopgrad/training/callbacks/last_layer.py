@@ -3,9 +3,8 @@
 from dataclasses import dataclass
 
 from stopgrad.diagnostics.diagnosis import COLLAPSES
-from stopgrad.training.callbacks.callback import Callback
 from stopgrad.training.session import Session
-from stopgrad.training.trainer import Trainer
+from stopgrad.training.trainer import Callback, Trainer
 
 
 @dataclass

@@ -5,9 +5,8 @@ from contextlib import contextmanager
 from typing import Any
 
 from stopgrad.errors import UsageError
-from stopgrad.training.callbacks.callback import Callback
 from stopgrad.training.metrics_log import scalars_of
-from stopgrad.training.trainer import Interrupted, Trainer
+from stopgrad.training.trainer import Callback, Interrupted, Trainer
 
 
 class Loggers(Callback):

@@ -9,8 +9,7 @@ from stopgrad.diagnostics.submodules import mode
 from stopgrad.errors import UsageError, nearest
 from stopgrad.methods.method import Nodes
 from stopgrad.methods.own import can_be_saved, moved
-from stopgrad.training.callbacks.callback import Callback
-from stopgrad.training.trainer import Trainer
+from stopgrad.training.trainer import Callback, Trainer
 
 HOOKS = [name for name in vars(Callback) if name.startswith("on_")]
 

@@ -2,8 +2,7 @@
 
 from typing import Any
 
-from stopgrad.training.callbacks.callback import Callback
-from stopgrad.training.trainer import Trainer
+from stopgrad.training.trainer import Callback, Trainer
 
 
 class StopWhenFlat(Callback):

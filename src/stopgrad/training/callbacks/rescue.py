@@ -8,7 +8,6 @@ from stopgrad.config.schema import apply_changes
 from stopgrad.diagnostics.diagnosis import COLLAPSES, Diagnosis
 from stopgrad.stored.checkpoint import Checkpoint, load_checkpoint
 from stopgrad.stored.run import RunFolder
-from stopgrad.training.callbacks.callback import Callback
 from stopgrad.training.rescue import (
     MOST,
     Rescue,
@@ -18,7 +17,7 @@ from stopgrad.training.rescue import (
     write_rescues,
 )
 from stopgrad.training.session import Session
-from stopgrad.training.trainer import Trainer
+from stopgrad.training.trainer import Callback, Trainer
 
 log = logging.getLogger(__name__)
 

@@ -4,8 +4,7 @@ from typing import Any
 
 from stopgrad.starting_weights import save_start
 from stopgrad.stored.run import COMPARED, Run, changes_since
-from stopgrad.training.callbacks.callback import Callback
-from stopgrad.training.trainer import Trainer
+from stopgrad.training.trainer import Callback, Trainer
 
 
 class CompareWithStart(Callback):

@@ -6,10 +6,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from stopgrad.methods.method import Nodes
-from stopgrad.training.callbacks.callback import Callback
 from stopgrad.training.plan import TimeLimit
 from stopgrad.training.recorded import WARM_UP
-from stopgrad.training.trainer import Trainer
+from stopgrad.training.trainer import Callback, Trainer
 
 EVERY = 20
 """Steps between two looks at the clock within an epoch."""

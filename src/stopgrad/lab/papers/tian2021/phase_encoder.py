@@ -162,7 +162,9 @@ class EncoderRow:
         assert isinstance(training, Training)
         session = training.session
         settings, normalise = session.settings, session.embedder.normalise
-        batches = Batches(session.dataset.train, session.views, settings.batch_size, seed=settings.seed)
+        batches = Batches(
+            session.dataset.train, settings.make_views(), settings.batch_size, seed=settings.seed
+        )
         endless = (batch.views for epoch in itertools.count() for batch in batches.epoch(epoch))
         views = [(normalise(x1), normalise(x2)) for x1, x2 in itertools.islice(endless, steps)]
         return cls(
