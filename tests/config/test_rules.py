@@ -80,7 +80,7 @@ def test_each_value_names_the_layer_that_has_won():
 
 
 def test_a_plan_tells_the_user_from_their_method_their_file_and_the_time_limit(tmp_path, monkeypatch):
-    monkeypatch.setattr("stopgrad.training.trainer.TRIED", 2)
+    monkeypatch.setattr("stopgrad.training.step_time.TRIED", 2)
     (tmp_path / "few.yaml").write_text("batch_size: 8\nseed: 4", encoding="utf-8")
     plan = sg.pretrain(
         {"name": "digits", "limit": 32}, sg.Method(target=Ema(tau=0.7)), config=tmp_path / "few.yaml", seed=5,
