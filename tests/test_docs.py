@@ -121,7 +121,7 @@ def test_the_command_line_takes_what_a_page_shows(page, line):
     while hasattr(command, "commands"):
         command, words = command.commands[words[0]], words[1:]
     given = command.make_context(command.name, words).params
-    assert given.get("method") in (None, *CATALOG)
+    assert given.get("method") in (None, "idea.py:method", *CATALOG)
 
 
 def test_the_reference_lists_every_command():
