@@ -11,11 +11,13 @@ import tifffile
 
 import stopgrad as sg
 from stopgrad.classifiers.labels import RESERVED
+from stopgrad.data.sources import DataSettings
 from stopgrad.errors import UsageError
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.jobs.labelling.offers import next_images
 from stopgrad.jobs.labelling.suggest import suggest
+from stopgrad.runs.seen_labels import _Search, seen_labels_of
 
 from .fields import CENTRES, disc, field, found, kind_at, mask, read_rows, save, write_rows, write_study
 from .test_reading import BOXES, WAYS, coco, qupath, voc, yolo
@@ -223,3 +225,20 @@ def test_neighbours_are_no_copies_but_those_of_a_copied_field_are(run):
     groups = [group["ids"] for group in sg.duplicates(run, quiet=True)["groups"]]
     assert all(len({name[:2] for name in ids}) == len(ids) for ids in groups)
     assert sum({"f0", "f9"} <= {name[:2] for name in ids} for ids in groups) >= 1
+
+
+def test_an_objects_own_line_wins_over_one_that_follows(run):
+    write_study(FIELDS, shift=1)
+    with open(shutil.copyfile("labels.csv", "copy.csv"), "a", encoding="utf-8") as file:
+        file.write(f"{found('masks').images.ids[0]},green,\n")
+    labels = Labelling.open(Inputs.open(run, labels="copy.csv")).record.read().labels
+    assert (labels.classes[labels.index[0]], labels.known.sum()) == ("green", 36)
+
+
+def test_labels_that_have_shaped_the_encoder_are_known_in_a_new_segmentation(run):
+    before = found("masks").images
+    seen = seen_labels_of(DataSettings(name="fields", objects="masks"), before, np.array([0, 30]))
+    write_study(FIELDS, ids=range(12, 0, -1), shift=2)
+    inputs = Inputs.open(run)
+    learned = _Search(inputs.loaded, inputs.settings, found("masks").images)
+    assert learned.find([seen], np.ones(len(before), bool)).nonzero()[0].tolist() == [0, 30]

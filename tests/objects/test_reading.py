@@ -188,6 +188,9 @@ def test_objects_at_the_edge_and_large_ones_stay_in_the_middle():
     np.testing.assert_array_equal(
         loaded.images.decode(0)[:, 7:13, 7:13], field("f0").transpose(2, 0, 1)[:, :6, :6]
     )
+    shown = surroundings(loaded.images, 0)[0]
+    assert (shown[:, :12] == 128).all()
+    np.testing.assert_array_equal(shown[:, 12:, 12:], field("f0").transpose(2, 0, 1)[:, :18, :18])
     notes = " ".join(loaded.found.notes)
     assert "1 object outside the image" in notes
     assert "1 object in the very place of another" in notes

@@ -11,7 +11,7 @@ from torch import Tensor
 from torch.nn.functional import interpolate, max_pool2d
 
 from stopgrad.data.decoding.decode import UnreadableImage, shrink_to
-from stopgrad.data.objects.store import Objects
+from stopgrad.data.objects.store import BEYOND, Objects
 from stopgrad.data.sample import in_colour
 from stopgrad.data.sources import Part
 from stopgrad.data.workers.parallel import in_parallel
@@ -42,7 +42,8 @@ def _close_up(window: Tensor, objects: Objects, row: int, side: int) -> Tensor:
         return shown[0]
 
     pixels = middle(window).round().to(torch.uint8)
-    marked = (middle(torch.from_numpy(objects.marked(row, own))[None]) > 0.5).float()
+    masks = middle(torch.from_numpy(np.stack([objects.marked(row, own), objects.beyond(row, own)]))) > 0.5
+    pixels[:, masks[1]], marked = BEYOND, masks[:1].float()
     rim = (max_pool2d(marked, 3, 1, 1) > marked)[0]
     pixels[:, rim] = torch.tensor([255, 255, 0] if len(pixels) == 3 else [255], dtype=torch.uint8)[:, None]
     return pixels

@@ -32,6 +32,8 @@ from stopgrad.data.tiles.store import Tiles
 from stopgrad.data.usual_names import composed
 from stopgrad.errors import ReadFailure
 
+BEYOND = 128
+"""The grey that people see beyond the edge of a scene. A mirror image would mislead them."""
 LARGEST = 224
 """Larger windows are shrunk to this side."""
 FADED = 0.6
@@ -124,6 +126,13 @@ class Objects(Tiles):
         across, down = (side - self.places[row, 2:4] + 1) // 2
         inside[down : down + len(own), across : across + own.shape[1]] = own
         return inside
+
+    def beyond(self, row: int, side: int) -> NDArray[np.bool_]:
+        """Return which pixels (S, S) of that square are beyond the scene's edge."""
+        corner = self.places[row, :2] - (side - self.places[row, 2:4] + 1) // 2
+        pixels = corner[:, None] + np.arange(side)
+        columns, rows = (pixels < 0) | (pixels >= self.sides[self.scene[row], ::-1, None])
+        return np.asarray(rows[:, None] | columns)
 
     def inside(self, row: int) -> NDArray[np.bool_]:
         """Return which pixels of its box belong to an object."""

@@ -1,10 +1,11 @@
 """A tile or an object with the part of its scene around it, for the person who labels it."""
 
+import numpy as np
 import torch
 from torch import Tensor
 
 from stopgrad.data.decoding.decode import read_image
-from stopgrad.data.objects.store import Objects
+from stopgrad.data.objects.store import BEYOND, Objects
 from stopgrad.data.parts import FilePart, Part
 from stopgrad.data.tiles.scan import paths_of
 from stopgrad.data.tiles.scene import Scene, version_of
@@ -27,8 +28,8 @@ def surroundings(part: Part, image: int) -> tuple[Tensor, tuple[int, int, int, i
     row = part.row(image)
     if isinstance(tiles, Objects):
         side = tiles.side_of(row) + 2 * min(tiles.side_of(row) // 4, _WIDEST)
-        window, inside = tiles.around(row, side), tiles.marked(row, side)
-        return torch.from_numpy(read_image(window, part.reading)), torch.from_numpy(inside)
+        pixels = np.where(tiles.beyond(row, side), BEYOND, read_image(tiles.around(row, side), part.reading))
+        return torch.from_numpy(pixels), torch.from_numpy(tiles.marked(row, side))
     scene, x, y = int(tiles.scene[row]), int(tiles.x[row]), int(tiles.y[row])
     size, (height, width) = int(tiles.sizes[scene]), tiles.sides[scene].tolist()
     margin = min(max(size, _NARROWEST), _WIDEST)

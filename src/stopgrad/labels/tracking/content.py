@@ -65,6 +65,7 @@ class Contents:
         self.ids = list(part.ids)
         self.row_of = {name: row for row, name in enumerate(self.ids)}
         self._checksums: dict[int, int] = {}
+        self._followed: tuple[set[str], dict[str, str]] = set(), {}
 
     @cached_property
     def names(self) -> FileNames:
@@ -84,13 +85,16 @@ class Contents:
         return self.part.store if isinstance(self.part.store, Objects) else None
 
     def follow(self, names: Collection[str]) -> dict[str, str]:
-        """Return the present id of each object of these names, which may be of an earlier segmentation."""
-        if self.objects is None or all(name in self.row_of for name in names):
+        """Return the present id of those objects of these names that are of an earlier segmentation."""
+        if self.objects is None or not (earlier := {name for name in names if name not in self.row_of}):
             return {}
-        found = {
-            name: self.objects.name(row) for name, row in self.objects.follow(names, self.of_run).items()
+        if self._followed[0] != earlier:  # the page reads its table again and again
+            rows = self.objects.follow(earlier, self.of_run)
+            self._followed = earlier, {name: self.objects.name(row) for name, row in rows.items()}
+        named = set(names)  # an object's own line wins
+        return {
+            name: now for name, now in self._followed[1].items() if now in self.row_of and now not in named
         }
-        return {name: now for name, now in found.items() if now in self.row_of}
 
     def status(self, row: int) -> Status:
         """Return the present status of an image's file; the default if it has none."""
