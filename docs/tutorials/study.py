@@ -60,14 +60,14 @@ def score(kather: str, table: str) -> None:
 
 
 def picture(report: str) -> None:
-    """Picture the head of a report, its first two classes, and its figure of shares."""
+    """Picture the head of a report, its table of classes, and its figure of shares."""
     from playwright.sync_api import sync_playwright
 
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=["--no-sandbox"])
         page = browser.new_page(viewport={"width": 1200, "height": 1600}, device_scale_factor=1.25)
         page.goto(Path(report).absolute().as_uri())
-        page.add_style_tag(content=".contact:nth-child(n + 3), #accuracy, #methods { display: none; }")
+        page.add_style_tag(content="#classes, #accuracy, #methods { display: none; }")
         page.wait_for_selector(".plot svg")
         page.locator("body").screenshot(path=PICTURE, quality=80)
         browser.close()

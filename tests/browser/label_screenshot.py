@@ -20,7 +20,7 @@ KINDS = {
     "spiky": (13, 0.17),
     "granular": (2, 0.1),
 }
-SIDE, IMAGES, SHOWN = 224, 400, 8
+SIDE, IMAGES, SHOWN = 224, 400, 3
 
 
 def cell(kind, random):
@@ -39,6 +39,12 @@ def cell(kind, random):
     return Image.fromarray(colours.astype(np.uint8))
 
 
+def answer(page):
+    page.wait_for_selector("[aria-busy=false]")
+    page.keyboard.type(page.locator(".alone img").get_attribute("alt").split("-")[0] + "\n")
+    page.wait_for_selector("[aria-busy=false]")
+
+
 def label(page):
     """Answer a hundred images: most through the API, and the last ones in the page."""
     api = page.url.replace("/label", "/api/label")
@@ -52,10 +58,11 @@ def label(page):
         page.request.post(f"{api}/labels", data=answers, headers=headers)
     page.reload()
     for _ in range(SHOWN):
-        page.wait_for_selector("[aria-busy=false]")
-        page.fill("#name", page.locator(".stage img").get_attribute("alt").split("-")[0])
-        page.keyboard.press("Enter")
-    page.wait_for_timeout(3000)
+        answer(page)
+    while not page.get_by_role("button", name="Confirm").count():
+        answer(page)
+    page.locator(".legend").get_by_text("round").wait_for()
+    page.wait_for_timeout(5000)
 
 
 def main(folder):
@@ -68,11 +75,11 @@ def main(folder):
         try:
             with sync_playwright() as playwright:
                 browser = playwright.chromium.launch(executable_path=executable_path(), args=["--no-sandbox"])
-                page = browser.new_page(viewport={"width": 1280, "height": 770})
+                page = browser.new_page(viewport={"width": 1280, "height": 700})
                 page.set_default_timeout(300_000)
                 page.goto(json.loads(server.stdout.readline())["address"])
                 label(page)
-                page.screenshot(path=OUT, clip={"x": 0, "y": 80, "width": 1280, "height": 690})
+                page.screenshot(path=OUT)
         finally:
             server.terminate()
 

@@ -1,4 +1,4 @@
-"""From a folder to classes.csv, as the README says, in a real browser."""
+"""From a folder to the report, with the README's command and nothing read but the page."""
 
 import csv
 import json
@@ -9,9 +9,24 @@ from pathlib import Path
 
 import numpy as np
 import pytest
-from axe_playwright_python.sync_playwright import Axe
 from PIL import Image
 from playwright.sync_api import expect
+
+from .label_user import (
+    check_accessibility,
+    check_all,
+    click,
+    heading,
+    keys,
+    name_it,
+    press,
+    rename,
+    shown,
+    step,
+    summary,
+    tiles,
+    visit,
+)
 
 KINDS = ("red", "=1+1", "<img src=x>")
 WITH_A_WRONG_GUESS = """
@@ -22,7 +37,6 @@ cli.main()
 """
 STOPGRAD = [sys.executable, "-c", WITH_A_WRONG_GUESS]
 LONG = 600_000  # ms for the work in the background
-expect.set_options(timeout=60_000)
 
 
 @pytest.fixture
@@ -35,7 +49,7 @@ def server(tmp_path, monkeypatch):
         grey = np.asarray(blots.resize((40, 40))) + 12 * np.sin((x, y, x + y)[i % 3] * 1.6 + i)
         Image.fromarray((grey[..., None] + 90 * np.eye(3)[i % 3]).astype(np.uint8)).save(f"photos/{i:03}.png")
     shutil.copy("photos/000.png", "photos/000 & #copy.png")
-    label = "label photos --weights patches --labels labels.csv --port 0 --no-browser --json"
+    label = "label photos --weights patches --labels labels.csv --out runs/first --port 0 --no-browser --json"
     with subprocess.Popen([*STOPGRAD, *label.split()], stdout=subprocess.PIPE, text=True) as process:
         yield process
         process.kill()
@@ -55,143 +69,107 @@ def column(path, name):
         return {row["id"]: row[name].removeprefix("'") for row in csv.DictReader(file)}
 
 
-def idle(page):
-    page.wait_for_selector("[aria-busy=false]")
-
-
-def press(page, key):
-    page.keyboard.press(key)
-    idle(page)
-
-
-def shown(page):
-    idle(page)
-    return page.locator(".stage img").get_attribute("alt")
-
-
-def answer(page, names):
+def answer(page):
     """Label the image by keyboard alone."""
-    if (name := kind(shown(page))) in names:
-        press(page, str(names.index(name) + 1))
-        return
-    names.append(name)
-    page.keyboard.type(name)
-    press(page, "Enter")
-
-
-def check_accessibility(page):
-    for scheme in ("dark", "light"):
-        page.emulate_media(color_scheme=scheme)
-        found = Axe().run(page).response["violations"]
-        assert not [(one["id"], one["nodes"][0]["html"]) for one in found]
-
-
-def submit(page, field, text):
-    idle(page)
-    page.get_by_label(field).fill(text)
-    press(page, "Enter")
-    return column("labels.csv", "label")
+    name = kind(shown(page))
+    if key := {own: key for key, own in keys(page).items()}.get(name):
+        press(page, key)
+    else:
+        name_it(page, name)
 
 
 def review(page):
     """Correct a label, rename a class and merge it, and take all that back."""
     before = column("labels.csv", "label")
-    page.get_by_role("link", name="red", exact=True).click()
-    expect(page.locator(".review img")).to_have_count(list(before.values()).count("red"))
-    (box := page.locator(".review input").first).check()
-    corrected = before | {box.get_attribute("value"): KINDS[1]}
-    check_accessibility(page)
-    assert submit(page, "Class of the ticked images", KINDS[1]) == corrected
+    page.get_by_title("Show the images that you have labelled “red”").click()
+    expect(heading(page)).to_have_text(f"{list(before.values()).count('red')} labelled as “red”")
+    click(page, image := next(iter(tiles(page))))
+    name_it(page, KINDS[1])
+    corrected = before | {image: KINDS[1]}
+    assert column("labels.csv", "label") == corrected
     for new in ("pink", KINDS[2]):
+        rename(page, new)
         expected = {name: new if label == "red" else label for name, label in corrected.items()}
-        assert submit(page, "New name of the class", new) == expected
-    expect(page.locator("#classes option")).to_have_count(2)
-    for _ in range(3):
-        press(page, "Control+z")
+        assert column("labels.csv", "label") == expected
+    press(page, *["Control+z"] * 3)
     assert column("labels.csv", "label") == before
 
 
-def write_classes(page):
+def write_results(page, browser):
     Path("classes.csv").mkdir()
-    page.get_by_role("button", name="Write classes.csv").click()
-    expect(page.get_by_label("Summary")).to_contain_text("Writing classes.csv failed", timeout=LONG)
+    page.get_by_role("button", name="Write the results").click()
+    expect(page.locator(".alarm")).to_contain_text("Writing classes.csv failed", timeout=LONG)
     Path("classes.csv").rmdir()
     page.get_by_role("button", name="Try again").click()
-    expect(page.get_by_label("Summary")).to_contain_text("136 images are in", timeout=LONG)
+    with page.expect_download(timeout=LONG) as download:
+        page.get_by_role("link", name="Download the report").click(timeout=LONG)
+    assert download.value.path().read_bytes() == Path("classes.html").read_bytes()
+    report, wrong = browser.new_page(offline=True), []
+    report.on("console", lambda message: wrong.append(message.text))
+    report.on("pageerror", lambda error: wrong.append(str(error)))
+    report.goto(Path("classes.html").absolute().as_uri())
+    assert {one.rsplit(" ", 2)[0] for one in report.locator(".contact h3").all_inner_texts()} == set(KINDS)
+    assert report.evaluate("[...document.images].every((one) => one.naturalWidth === 40)")
+    assert not wrong
+    check_accessibility(report)
+    report.close()
 
 
 def improve(page):
     """Cancel it once, and then let it finish after an image has been deleted."""
-    summary = page.get_by_label("Summary")
+    encoder, files = page.get_by_label("Encoder"), page.get_by_label("Files")
     page.get_by_role("button", name="Improve the encoder").click()
-    expect(page.get_by_text("Usually less than a minute")).to_be_visible()
-    check_accessibility(page)
-    page.get_by_role("button", name="Start").click()
     page.get_by_role("button", name="Cancel").click()
-    expect(summary).to_contain_text("Cancelled.", timeout=LONG)
+    expect(encoder).to_contain_text("Cancelled.", timeout=LONG)
     assert len(list(Path("runs").iterdir())) == 1
-    expect(summary).to_contain_text("136 images are in")
+    expect(files).to_contain_text("136 images have a class")
 
     Path("photos/000 & #copy.png").unlink()
     page.get_by_role("button", name="Improve the encoder").click()
-    page.get_by_role("button", name="Start").click()
-    expect(summary).to_contain_text("-refit1.", timeout=LONG)
+    expect(encoder).to_contain_text("-refit1.", timeout=LONG)
     for when in ("before", "after"):
-        expect(summary.get_by_role("row", name=when)).to_contain_text("20 of 20")
-    expect(summary).to_contain_text("changed since classes.csv was written")
-    expect(summary).not_to_contain_text("136 images are in")
+        expect(encoder.get_by_role("row", name=when)).to_contain_text("20 of 20")
+    expect(files).to_contain_text("changed since classes.csv was written")
+    expect(page.locator(".next")).to_contain_text("write the results again")
 
 
-def test_from_a_folder_to_classes(open_page, server):
-    page, names = open_page("/"), []
+def test_from_a_folder_to_the_report(open_page, server, browser):
+    page = open_page("/")
+    expect(page.locator(".next")).to_have_text("Now: label 40 images")
     for _ in range(12):
-        answer(page, names)
+        answer(page)
     name = shown(page)
-    expect(page.locator(".classes .main")).to_contain_text(kind(name))
+    expect(page.get_by_role("button", name="Confirm")).to_contain_text(kind(name))
     check_accessibility(page)
-    for key, saved in (("Enter", kind(name)), ("ArrowRight", "")):
+    for key, saved in (("Enter", kind(name)), ("?", "")):
         press(page, key)
         assert column("labels.csv", "label")[name] == saved
         press(page, "Control+z")
         assert shown(page) == name not in column("labels.csv", "label")
 
-    expect(page.get_by_label("Summary")).to_contain_text("too few labels")
-    page.get_by_label("Only random images").check()
+    expect(summary(page)).to_contain_text("Accuracy: not known yet")
+    visit(page, "Random")
     for _ in range(20):
-        idle(page)
-        assert not page.locator(".classes .main").count()
-        answer(page, names)
-    expect(page.get_by_label("Summary")).to_contain_text("on new images: 83 to 100 %", timeout=LONG)
+        answer(page)
+        assert not page.get_by_role("button", name="Confirm").count()
+    expect(summary(page)).to_contain_text("New images like these: 83 to 100 % right", timeout=LONG)
     expect(page.get_by_role("progressbar")).to_be_hidden(timeout=LONG)
-
-    press(page, "+")
-    check_accessibility(page)
-    expect(page.get_by_role("link", name="Similar images")).to_be_hidden()  # they would hint at its class
-    press(page, "Escape")
-    page.locator(".recent figure button").first.click()
-    page.get_by_role("link", name="Similar images").click()
-    expect(page.locator(".tiles img")).to_have_count(24)
-    page.get_by_label("Picture").set_input_files("photos/007.png")
-    expect(page.locator("figcaption").first).to_contain_text("1.00 007.png")
-    check_accessibility(page)
-    page.get_by_role("link", name="Duplicates").click()
-    expect(page.locator("figcaption")).to_contain_text(["1.000 000 & #copy.png", "1.000 000.png"])
-    check_accessibility(page)
-
-    page.get_by_role("link", name="Many at once").click()
-    (box := page.locator(".tiles input").first).uncheck()
-    refused = box.get_attribute("value")
-    check_accessibility(page)
-    idle(page)
+    visit(page, "Duplicates")
+    assert list(tiles(page)) == ["000 & #copy.png", "000.png"]
+    visit(page, "Many at once")
     press(page, "Enter")
-    expect(page.get_by_label("Summary")).to_contain_text("55 of 136 labelled")
     review(page)
-    write_classes(page)
+
+    step(page, "Label")
+    page.get_by_role("link", name="Next: check the table").click()
+    page.get_by_label("Wanted accuracy").fill("70")
+    page.get_by_role("button", name="Start checking").click()
+    check_all(page, kind)
+    page.get_by_role("link", name="Next: write the results").click()
+    write_results(page, browser)
     improve(page)
     server.kill()
 
-    labels = column("labels.csv", "label")
-    assert refused not in labels
-    for table, count in ((labels, 55), (column("classes.csv", "class"), 136)):
+    for table in (column("labels.csv", "label"), classes := column("classes.csv", "class")):
         assert list(table.values()) == [kind(name) for name in table]
-        assert len(table) == count
+    assert len(classes) == 136

@@ -77,16 +77,16 @@ def lab(photos, tmp_path):
 
 def label_one(frame):
     """Name a class for the image in a frame, find it in another view, and check the table."""
-    image = frame.locator(".stage img")
+    image = frame.locator(".alone img")
     expect(image).not_to_have_js_property("naturalWidth", 0, timeout=LONG)
     image.scroll_into_view_if_needed()
     frame.locator("[aria-busy=false]").wait_for()  # an answer counts once the image has been seen
     name = image.get_attribute("alt")
-    frame.locator(".answers input[type=text]").fill("cat")
-    frame.locator(".answers input[type=text]").press("Enter")
-    frame.locator(".summary").get_by_role("link", name="cat", exact=True).click()
-    expect(frame.locator(".review img")).to_have_attribute("alt", name, timeout=LONG)
-    frame.get_by_role("link", name="Label", exact=True).click()
+    frame.get_by_label("Name of a class").fill("cat")
+    frame.get_by_role("option", name="Create the class").click()
+    frame.locator(".classes").get_by_role("link", name="1", exact=True).click()
+    expect(frame.locator(".tile input")).to_have_value(name, timeout=LONG)
+    frame.get_by_label("Steps").get_by_role("link", name="Label").first.click()
     expect(frame.get_by_role("heading", name="1 of 12 labelled")).to_be_visible(timeout=LONG)
     assert Path("labels.csv").read_text("utf-8").splitlines()[1].startswith(f"{name},cat,")
 

@@ -156,8 +156,7 @@ def test_drawn_images_stay_the_same_and_get_no_suggestion_anywhere(page):
     answers = [{"id": name, "label": kind(name), "asked": "audit"} for name in drawn[:5]]
     undo = page.post("labels", json=answers).json()["state"]["undo"]
     assert figures(page)["audited"] == 5
-    back = page.post("undo", params={"number": undo["number"]}).json()
-    assert {one["asked"] for one in back["images"]} == {"audit"}
+    page.post("undo", params={"number": undo["number"]}).raise_for_status()
     assert figures(page)["audited"] == 0
     assert [one["id"] for one in next_round(page)["images"]] == drawn
 
@@ -184,7 +183,8 @@ def test_the_shares_are_those_of_classify_and_direct_the_draws(prepared, tmp_pat
         os.renames(file, Path("data", "uv"[int(file.stem) >= 75], file.name))
     prepared(Path("data"), "run", workers=0, layout="flat")
     FILE.write_text("id,label,asked\n" + "".join(f"u/{i}.png,{kind(str(i))},chosen\n" for i in range(60)))
-    page, wanted = open_page("run"), {"without": ["c", "gone"]}
+    page, wanted = open_page("run"), {}
+    page.post("leave_out", json={"without": ["c"]}).raise_for_status()
     assert page.post("directed", json=wanted).json() == []
     for _ in range(2):
         page.post("shares", json=wanted)
@@ -198,7 +198,6 @@ def test_the_shares_are_those_of_classify_and_direct_the_draws(prepared, tmp_pat
     page.post("labels", json=[one | {"label": kind(one["id"])} for one in offers]).raise_for_status()
     assert [row["asked"] for row in rows_of(FILE)[60:]] == ["directed"] * 4
     assert not page.post("shares", json=wanted).json()["is_current"]
-    assert page.post("shares", json={"without": ["a", "b"]}).status_code == 422
 
 
 def test_a_class_stays_left_out_through_restarts_and_new_names(page):
@@ -209,7 +208,7 @@ def test_a_class_stays_left_out_through_restarts_and_new_names(page):
     assert page.post("rename", json={"old": "c", "new": "glass"}).json()["state"]["without"] == ["glass"]
     FILE.write_text(FILE.read_text("utf-8").replace(",glass,", ",empty,"), "utf-8")
     page = open_page("run")
-    assert page.get("summary").json()["command"].endswith("--counts classes-shares.csv --without empty")
+    assert page.get("summary").json()["command"].endswith("--report classes.html --without empty")
     for _ in range(3):
         found = page.post("shares", json={}).json()
         while page.background._advance():

@@ -32,7 +32,9 @@ def press_write(run, data=None, labels=None):
         background._write_classes()
     if background.classified is None:
         return background.failure
-    assert command.endswith(f"--out {background.classified['out']}")
+    assert (
+        f"--out {background.classified['out']} --counts {background.classified['shares_table']} " in command
+    )
     says_so = "classes.csv was left as it is" in str(background.classified["notes"])
     assert says_so == (background.classified["out"] != "classes.csv")
     return background.classified["out"]
@@ -68,18 +70,20 @@ def test_a_file_of_the_users_stays_where_it_is(prepared_run):
 def test_the_page_renews_its_report_and_its_folders_with_each_table(prepared_run, monkeypatch):
     work = Labelling.open(Inputs.open(prepared_run, None, None, "cpu"))
     answer(page := page_of(work, prepared_run), 1)
-    assert page.get("report").status_code == 404
+    assert page.get("result?name=report").status_code == 404
     paint(Path("classes-sorted"), [0])
     monkeypatch.setattr(Inputs, "from_python", True)  # no process is started
     background = Background(work, Path("classes.csv"))
-    for also in ("report", "folders"):
-        background.classify(also)
+    for folders in (True, False):  # the second press comes before the write has begun
+        background.classify(folders)
     background._write_classes()
     save(page, "100.png", "rare")
     background = Background(work, Path("classes.csv"))  # as after a restart
-    background.classify(without=["rare", "renamed since"])
+    work.record.leave_out(["rare"])
+    background.classify()
     background._write_classes()
     assert "(without rare)" in Path("classes.html").read_text("utf-8")
+    assert "rare" in {row["class"] for row in rows_of("classes-shares.csv") if not row["share"]}
     assert "</i>rare <small>" in Path("classes.html").read_text("utf-8")
     assert list(Path().glob("classes-sorted*/*/100.png")) == [Path("classes-sorted1/rare/100.png")]
 
@@ -88,9 +92,9 @@ def test_a_button_that_is_pressed_during_a_write_is_not_lost(prepared_run, monke
     work = Labelling.open(Inputs.open(prepared_run, None, None, "cpu"))
     answer(page_of(work, prepared_run), 1)
     monkeypatch.setattr(Inputs, "from_python", True)  # no process is started
-    (background := Background(work, Path("classes.csv"))).classify("report")
+    (background := Background(work, Path("classes.csv"))).classify()
     with monkeypatch.context() as patch:
-        patch.setattr(OutputFiles, "write_onnx", lambda *_: background.classify("folders"))
+        patch.setattr(OutputFiles, "write_onnx", lambda *_: background.classify(folders=True))
         background._write_classes()
     while background._advance():
         pass

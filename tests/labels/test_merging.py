@@ -7,6 +7,7 @@ import numpy as np
 import pytest
 
 from stopgrad.classifiers.labels import CHOSEN, RANDOM, RESERVED, Entry
+from stopgrad.errors import UsageError
 from stopgrad.labels.tracking.table import Table
 
 from .conftest import labels_of, opened, read, write
@@ -132,3 +133,41 @@ def test_added_answers_are_not_parsed_again_but_mean_the_same(columns, monkeypat
         for part in ("lines", "table", "notes", "placed", "history", "restored", "disputed"):
             assert getattr(own, part) == getattr(fresh, part), part
     assert parsed.count(record.top) == 1  # after the classes were new
+
+
+@pytest.mark.parametrize("in_the_page", [True, False])
+def test_a_class_that_one_side_renames_while_the_other_adds_to_it_is_asked_about(page, in_the_page):
+    copy = read(FILE)
+    if in_the_page:
+        page.rename("a", "b")
+        save([*copy, {"id": "5.png", "label": "a", "asked": ""}])
+    else:
+        answer(page, 5, "a")
+        save([row | {"label": "b"} for row in copy])
+    assert now(page) == "bbbbba...."
+    page.save({}, {})
+    assert page.split() == opened(FILE).split() == [("a", "b")]
+    assert "'a' was renamed to 'b'" in str(opened(FILE).read().notes)
+    page.keep_apart("a")
+    assert page.split() == opened(FILE).split() == []
+
+
+def test_neither_a_correction_nor_an_older_copy_splits_a_class(page):
+    answer(page, 5, "b")
+    copy = read(FILE)
+    answer(page, 6, "b")
+    save(copy, n5="a", n0="c")
+    assert (now(page), page.split()) == ("caaaaab...", [])
+    page.rename("c", "d")
+    save(copy, n5="a", n0="c")
+    assert (now(page), page.split()) == ("daaaaab...", [])
+
+
+def test_asking_for_more_images_does_not_put_answers_back_into_an_older_copy(page):
+    copy = read(FILE)
+    answer(page, 5, "b")
+    save(copy)
+    saved = FILE.read_bytes()
+    with pytest.raises(UsageError, match="keep or drop them"):
+        opened(FILE).ask({page.row_of["7.png"]: CHOSEN})
+    assert FILE.read_bytes() == saved

@@ -5,16 +5,20 @@ import os
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from itertools import islice
 from threading import Lock
 from typing import Annotated, Any, Literal
 
+import numpy as np
 import torch
 from fastapi import APIRouter, Depends, Header, HTTPException, Query, Request, Response
 from fastapi.responses import FileResponse
 from pydantic import BaseModel, Field
 
 from stopgrad._utils.percent import share_text
-from stopgrad.classifiers.labels import AUDITED, CONFIRMED, DIRECTED, Entry
+from stopgrad.classifiers.checking import has_enough
+from stopgrad.classifiers.choice import BEFORE_RANDOM
+from stopgrad.classifiers.labels import AUDITED, CONFIRMED
 from stopgrad.classifiers.sample_shares import counted_classes
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.thumbnails import pixels_at, thumbnail
@@ -35,9 +39,10 @@ from stopgrad.label_page.browsing import Browsing
 from stopgrad.label_page.framed import framed
 from stopgrad.label_page.replies import GRID, described, reading, row_named
 from stopgrad.labels.tracking.table import Conflict
+from stopgrad.report.colours import colour_at
 
-RECENT = 8
-"""Number of images in a strip."""
+RESULTS = {"out": "text/csv", "shares_table": "text/csv", "report": "text/html"}
+"""The files that can be downloaded, with their types."""
 
 
 class Change(BaseModel):
@@ -50,7 +55,6 @@ class Change(BaseModel):
     stamp: str = ""
     is_typed: bool = True
     refuses: str = ""
-    suggested: str = ""
 
 
 class Goal(BaseModel):
@@ -63,8 +67,6 @@ class Samples(BaseModel):
     """A `Question` about shares."""
 
     by: str | None = None
-    without: list[str] | None = None
-    """By default the classes that were chosen with ``leave_out``."""
 
 
 class LeftOut(BaseModel):
@@ -128,10 +130,10 @@ class LabelPage:
         browsing = self.browsing
         for always in (self.state, self.progress):
             router.add_api_route(f"/{always.__name__}", always)
-        showing = (self.next, self.recent, self.disputed, self.image, self.duplicates, *browsing.getting)
-        for route in (self.summary, self.report, *showing):
+        showing = (self.next, self.recent, self.questions, self.image, self.duplicates, *browsing.getting)
+        for route in (self.summary, self.result, *showing):
             router.add_api_route(f"/{route.__name__}", route, dependencies=[in_place])
-        editing = (self.labels, self.rename, self.undo, self.redo, self.settle, self.restored)
+        editing = (self.labels, self.rename, self.undo, self.redo, self.settle, self.restored, self.split)
         working = (self.improve, self.cancel, self.classify, self.retry)
         checking = (self.goal, self.check, self.leave_out, self.shares, self.directed)
         finding = (self.images, self.grid, self.members, *browsing.posting)
@@ -154,9 +156,14 @@ class LabelPage:
         }
         try:
             work.watch.check()
+            edited, labels = self.editor.state(work), work.record.read().labels
+            counts = np.bincount(labels.index[labels.known], minlength=len(labels.classes)).tolist()
             return {
                 **about,
-                **self.editor.state(work),
+                **edited,
+                "colours": [colour_at(place) for place in range(len(edited["classes"]))],
+                "counts": list(zip(labels.classes, counts, strict=True)),
+                "needed": 0 if has_enough(labels) else max(BEFORE_RANDOM - sum(counts), 1),
                 "check": work.checker.figures(),
                 "outdated": self.background.is_outdated(),
                 "fault": None,
@@ -186,18 +193,16 @@ class LabelPage:
         """Return what is computed in the background, why it has failed, and the result of `classify`."""
         return self.background.state()
 
-    def classify(
-        self, shares: Samples | None = None, also: Literal["report", "folders"] | None = None
-    ) -> dict[str, Any]:
-        """Write the table of classes in the background, and perhaps ``also`` a report or class folders."""
-        self.background.classify(also, shares.without if shares else None)
+    def classify(self, folders: bool = False) -> dict[str, Any]:
+        """Write the table, the shares and the report in the background, and perhaps class ``folders``."""
+        self.background.classify(folders)
         return self._reply()
 
-    def report(self) -> Response:
-        """Return the report that was written last, as a download."""
-        if not (file := (self.background.classified or {}).get("report")) or not os.path.isfile(file):
-            raise HTTPException(404, "There is no report. Write it first.")
-        return FileResponse(file, media_type="text/html", filename=os.path.basename(file))
+    def result(self, name: Literal["out", "shares_table", "report"]) -> Response:
+        """Return one of the files that were written last, as a download."""
+        if not (file := (self.background.classified or {}).get(name)) or not os.path.isfile(file):
+            raise HTTPException(404, "There is no such file. Write the results first.")
+        return FileResponse(file, media_type=RESULTS[name], filename=os.path.basename(file))
 
     def improve(self) -> dict[str, Any]:
         """Improve the encoder in the background, as the summary's ``improvement`` says, and then use it."""
@@ -220,7 +225,7 @@ class LabelPage:
 
     def recent(self) -> list[dict[str, Any]]:
         """Return the images that were answered last."""
-        return _named(self.work, self.editor.recent(RECENT))
+        return _named(self.work, self.editor.recent(GRID))
 
     def next(self, only_random: bool = False, skipped: bool = False) -> list[dict[str, Any]]:
         """Return a few images to label, or those that were ``skipped``. Random ones have no suggestion."""
@@ -270,7 +275,7 @@ class LabelPage:
             for sample, one in last.samples.items()
         }
         shown = {"samples": last.samples, "texts": list(texts.items())}  # a list keeps their order
-        return {"ways": ways, "by": last.by, **shown, "is_current": is_current}
+        return {"ways": ways, "by": last.by, **shown, "counted": last.counted, "is_current": is_current}
 
     def directed(self, wanted: Samples) -> list[dict[str, Any]]:
         """Return a few random images of the samples with the widest intervals."""
@@ -287,11 +292,21 @@ class LabelPage:
         shown = {one.row: {"asked": one.asked, "instead": one.instead} for one in members[: wanted.count]}
         return {"total": len(members), "images": described(work, shown)}
 
-    def disputed(self) -> list[dict[str, Any]]:
-        """Return some images whose row an editor has changed too, each with the page's ``answer``."""
+    def questions(self) -> dict[str, list[dict[str, Any]]]:
+        """Return some ``disputed`` and ``restored`` images, with the label of ``page`` and ``table``."""
         work = self.work
-        some = list(work.record.disputed().items())[:RECENT]
-        return described(work, {row: {"answer": entry.label} for row, entry in some})
+        disputed, restored = (
+            {row: {"other": entry.label} for row, entry in islice(rows.items(), GRID)}
+            for rows in (work.record.disputed(), work.record.restored() or {})
+        )
+        return {
+            "disputed": [
+                {**one, "page": one["other"], "table": one["label"]} for one in described(work, disputed)
+            ],
+            "restored": [
+                {**one, "page": one["label"], "table": one["other"]} for one in described(work, restored)
+            ],
+        }
 
     def labels(self, changes: list[Change]) -> dict[str, Any]:
         """Save answers, all or none. The reply comes once they are on the disk."""
@@ -308,7 +323,7 @@ class LabelPage:
         return self._reply(f"“{renaming.old}” is “{name}” now.", name=name)
 
     def undo(self, number: int) -> dict[str, Any]:
-        """Take back the edit that the state names as ``undo``. The reply has its first ``images``."""
+        """Take back the edit that the state names as ``undo``."""
         return self._travel(number, back=True)
 
     def redo(self, number: int) -> dict[str, Any]:
@@ -316,15 +331,20 @@ class LabelPage:
         return self._travel(number, back=False)
 
     def settle(self, decision: Decision) -> dict[str, Any]:
-        """Decide about images that are `disputed`."""
+        """Decide about images whose row an editor has changed too."""
         with _conflicts():
             self.editor.settle(self.work, decision.ids, decision.use_page)
         return self._reply()
 
     def restored(self, decision: Decision) -> dict[str, Any]:
-        """Decide about the answers that were put back after an editor had saved an older copy."""
+        """Decide about the answers that the table lacks, as an older copy of it would."""
         with _conflicts():
             self.editor.settle_restored(self.work, decision.use_page)
+        return self._reply()
+
+    def split(self, wanted: Wanted) -> dict[str, Any]:
+        """Keep a class apart from the one that some of its images were renamed to."""
+        self.work.record.keep_apart(wanted.name)
         return self._reply()
 
     def image(
@@ -366,20 +386,8 @@ class LabelPage:
         return {"said": said, "state": self.state(), **more}
 
     def _travel(self, number: int, back: bool) -> dict[str, Any]:
-        work = self.work
         with _conflicts():
-            edit, said = self.editor.travel(work, number, back)
-        row_of, shown = work.record.row_of, dict[int, dict[str, Any]]()
-        for name in [name for name in edit.stamps if name in row_of][:GRID]:
-            answer = edit.entries[name][1] if name in edit.entries else Entry()
-            shown[row_of[name]] = {
-                "asked": answer.asked
-                if answer.asked in (CONFIRMED, DIRECTED)
-                else offers.asked_as(work, row_of[name]),
-                "answer": answer.label,
-                "refuses": edit.refused.get(name),
-            }
-        return self._reply(said, images=described(work, shown), suggested=edit.suggested)
+            return self._reply(self.editor.travel(self.work, number, back))
 
     @contextmanager
     def _one_thread(self) -> Iterator[None]:
@@ -400,12 +408,9 @@ class LabelPage:
 
 
 def _question(work: Labelling, wanted: Samples) -> tuple[Question, list[str]]:
-    """Return what can be asked, and the ways to divide the folder. Classes may have gone since the choice."""
+    """Return what can be asked, and the ways to divide the folder."""
     known, pool = work.record.read(), work.pool
-    chosen = work.record.left_out() if wanted.without is None else wanted.without
-    without = tuple(name for name in chosen if name in known.labels.classes)
-    if without:
-        counted_classes(known.labels.classes, without)
+    without = tuple(work.record.left_out())
     if not work.is_complete:
         return Question(None, without), []
     divided = samples_of(work.collection(pool), known.take(pool.rows))

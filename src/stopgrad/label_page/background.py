@@ -6,7 +6,7 @@ process.
 
 import atexit
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -76,8 +76,7 @@ class Background:
         self.classified: dict[str, Any] | None = None
         self.improved: dict[str, Any] | None = None
         self._classified_from: object = None
-        self._also = frozenset[str]()
-        self._without: Sequence[str] | None = None
+        self._folders = False
         self._cancel = Event()
         self._stop, self._retry, self._classify, self._improve = Event(), Event(), Event(), Event()
         self._failed = self._classify
@@ -100,19 +99,19 @@ class Background:
         """Save what has been computed, and stop."""
         self._stop.set()
         if self._thread.is_alive():
+            self._thread.join(2 * PAUSE)
+        if self._thread.is_alive():
+            note("stopping as soon as the present step is saved")
             self._thread.join()
         atexit.unregister(self.close)
 
-    def classify(self, also: str | None = None, without: Sequence[str] | None = None) -> None:
-        """Write the table as soon as the vectors allow, with the labels of that moment.
+    def classify(self, folders: bool = False) -> None:
+        """Write the results as soon as the vectors allow, with the labels of that moment.
 
-        ``also`` is "report" or "folders". Once these are written, they are renewed with every table.
-        By default, the report is ``without`` the classes that the record leaves out.
+        Once class ``folders`` are written, they are renewed with every table.
         """
         self.classified, self._asked_for = None, self._two_classes()
-        waiting = self._also if self._classify.is_set() else frozenset()
-        self._also = waiting | {also} if also else waiting
-        self._without = without
+        self._folders = folders or (self._folders and self._classify.is_set())
         self._ask(self._classify)
 
     def improve(self) -> None:
@@ -369,17 +368,13 @@ class Background:
 
     def _write_to(self, out: Path) -> None:
         work, title, asked_for = self.work, f"Writing {out.name}", self._asked_for
-        outputs = self._also, self._without
-        basis = _basis(work)
+        folders, basis = self._folders, _basis(work)
         given, self._task, self._step = work.inputs, title, None
         call = partial(_classified, given.run, out, given.data, labels=work.table, device=given.device)
         try:
             check_result(out)
-            also = beside(out, self._also)
-            classes = work.record.read().labels.classes  # one may have been renamed since
-            chosen = work.record.left_out() if self._without is None else self._without
-            without = [name for name in chosen if name in classes] if "report" in also else []
-            call = partial(call, **also, without=without)
+            others = beside(out, folders)
+            call = partial(call, **others, without=work.record.left_out())
             if given.from_python:
                 with DEVICE.for_background():
                     result = call(model=given.module)
@@ -393,8 +388,8 @@ class Background:
         if out != self.out and self.out.is_file():
             result["notes"].append(f"{self.out.name} was left as it is; the new classes are in {out.name}")
         # or else a button was pressed again, for other labels or outputs
-        if self._asked_for is asked_for and (self._also, self._without) == outputs:
-            self._classified_from, self.classified = basis, result
+        if self._asked_for is asked_for and self._folders == folders:
+            self._classified_from, self.classified = basis, result | {"shares_table": str(others["counts"])}
             self._classify.clear()
         self._task = EMBEDDING
         self.work.supply.refresh()

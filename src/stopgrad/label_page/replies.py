@@ -6,6 +6,7 @@ from typing import Any
 
 from fastapi import HTTPException
 
+from stopgrad.classifiers.labels import SKIPPED
 from stopgrad.data.decoding.decode import UnreadableImage
 from stopgrad.errors import UsageError
 from stopgrad.jobs.labelling.labelling import Labelling
@@ -27,6 +28,7 @@ def described(work: Labelling, rows: Mapping[int, dict[str, Any]]) -> list[dict[
     names = (*labels.classes, "")
     return [
         {"id": ids[row], "stamp": stamp, "label": names[labels.index[row]], **more}
+        | ({"unsure": True} if labels.index[row] < 0 and labels.asked[row] == SKIPPED else {})
         for row, more in rows.items()
         if (stamp := work.stamp(row)) and row not in work.pool.unreadable
     ]

@@ -111,11 +111,16 @@ def _header(content: Content) -> str:
     )
 
 
+def _is_stated(result: JsonObject) -> bool:
+    """Whether checking has led to a statement about the table."""
+    return bool((audit := result["this_table"]) and (audit["audited"] or audit["stage"] == "done"))
+
+
 def _statements(result: JsonObject) -> dict[str, str]:
     """Say how accurate each thing is."""
     images, labels, audit = result["images"], result["labels"], result["this_table"]
     own = f"{labels:,} images are labelled, and {images - labels:,} predicted."
-    if audit and (audit["audited"] or audit["stage"] == "done"):
+    if _is_stated(result):
         own = f"{audit['text'][0].upper()}{audit['text'][1:]}. {own}"
     elif labels < images and result["classes"]:
         own += " Its accuracy has not been audited."
@@ -233,7 +238,12 @@ def _accuracy(content: Content) -> str:
     about = (
         result["headline"] and f"On new images like these, the classifier gets {result['headline']} right. "
     )
-    page = f"<p>{escape((about or '') + result['verdict'])} {AS_TRUE}</p>"
+    verdict = (about or "") + result["verdict"]
+    if _is_stated(result) and not about:  # that the labels are too few would contradict the audit
+        verdict = (
+            f"This table is {result['this_table']['text']}. The accuracy on new images was not measured."
+        )
+    page = f"<p>{escape(verdict)} {AS_TRUE}</p>"
     if confusions := result["confusions"]:
         rows = [[escape(one["label"]), escape(one["predicted"]), f"{one['images']:,}"] for one in confusions]
         scored = "random images" if result["scored_on"] == "random" else "labelled images"

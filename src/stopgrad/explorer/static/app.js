@@ -21,10 +21,12 @@ async function show() {
   }
   if (shownPath) places.set(shownPath, scrollY);
   shownPath = null;
-  shown?.leave?.();
-  const root = document.createElement("div");
-  main.replaceChildren(root);
-  shown = new PARTS[name](root);
+  if (!(shown instanceof PARTS[name] && shown.isLasting)) { // a lasting part follows its own addresses
+    shown?.leave?.();
+    main.replaceChildren(document.createElement("div"));
+    shown = new PARTS[name](main.firstChild);
+  }
+  const root = main.firstChild;
   try {
     await shown.enter(item, new URLSearchParams(location.search));
     if (root.isConnected && ["ledger", "runs"].includes(name)) {

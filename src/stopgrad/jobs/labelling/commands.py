@@ -2,13 +2,12 @@
 
 import itertools
 import json
-from collections.abc import Container, Mapping
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
 from stopgrad._utils.shell import quote
 from stopgrad.data.describe import crop_notes
-from stopgrad.data.files.receipts import Receipt
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.jobs.classifying._own_tables import OwnTables, labels_name
 from stopgrad.jobs.classifying.class_folders import ClassFolders
@@ -47,28 +46,26 @@ def out_for(work: Labelling, wanted: Path) -> Path:
     return tables.name_for(wanted)
 
 
-def beside(table: Path, wanted: Container[str]) -> dict[str, Any]:
-    """Return the arguments of `classify` for the ``wanted`` ones of "report" and "folders".
+def beside(table: Path, has_folders: bool) -> dict[str, Any]:
+    """Return the arguments of `classify` for the results that go with a table.
 
-    Those that were written beside the table before are renewed too, or they would contradict it.
+    Class folders that were written beside it before are renewed too, or they would contradict it.
     """
     numbered = (table.with_name(f"{table.stem}-sorted{number or ''}") for number in itertools.count())
     folders = next(place for place in numbered if ClassFolders(place, link=False).is_free())
-    places = {"report": table.with_suffix(".html"), "folders": folders}
-    are_there = {
-        "report": Receipt(places["report"]).origin() is not None,
-        "folders": ClassFolders(folders, link=False).was_written(),
-    }
-    return {name: place for name, place in places.items() if name in wanted or are_there[name]}
+    is_wanted = has_folders or ClassFolders(folders, link=False).was_written()
+    return _files_beside(table) | ({"folders": folders} if is_wanted else {})
+
+
+def _files_beside(table: Path) -> dict[str, Path]:
+    return {"counts": table.with_stem(f"{table.stem}-shares"), "report": table.with_suffix(".html")}
 
 
 def classify_command(work: Labelling, out: Path) -> str:
-    """Return the command that classifies these images with these labels."""
+    """Return the command that writes the results for these images and labels."""
+    flags = [*_files_beside(out).items(), *(("without", name) for name in work.record.left_out())]
     command = _command(work, "classify", work.inputs.run, work.inputs.data, out)
-    if without := [word for name in work.record.left_out() for word in ("--without", name)]:
-        words = ["--counts", str(out.with_stem(f"{out.stem}-shares")), *without]
-        return " ".join([command, *map(quote, words)])
-    return command
+    return " ".join([command, *(f"--{flag} {quote(str(value))}" for flag, value in flags)])
 
 
 def _command(work: Labelling, verb: str, place: Path, data: Mapping[str, Any], out: Path) -> str:

@@ -1,5 +1,6 @@
 """`stopgrad label --directed`: ask for random images of the samples whose shares are least certain."""
 
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
 
@@ -16,8 +17,11 @@ from stopgrad.labels.record.record import Record
 def next_directed(
     source: ImageSource, record: Record, count: int, by: str | None = None,
     without: str | Sequence[str] = (),
-) -> tuple[list[int], Shares]:  # fmt: skip
-    """Classify all images. Return the rows to ask for, and the present shares in the samples ``by`` names."""
+) -> tuple[list[int], Shares, dict[str, int]]:  # fmt: skip
+    """Classify all images. Return the rows to ask for, and the present shares in the samples ``by`` names.
+
+    The third result has each sample's number of images in the classes that are counted.
+    """
     known = record.read()
     if known.values is not None or len(known.labels.classes) < 2:
         raise UsageError("--directed: needs labels of two classes or more; begin with --suggest 30")
@@ -28,6 +32,13 @@ def next_directed(
     if (by := by or main_way(ways)) not in ways:
         raise UsageError(f"--by {by}: these images have no such samples; choose from {', '.join(ways)}")
     names, samples = numbered(ways[by])
-    labels, shares = estimated(predictions, known, names, samples, names_of(without))
+    labels, shares = estimated(predictions, known, names, samples, left_out := names_of(without))
     rows = draw_directed(labels, known.lots, samples, shares, count)
-    return embedded.rows[rows].tolist(), {by: shares.named(labels, samples, names)}
+    sizes = Counter(
+        own for own, name in zip(ways[by], predictions.columns["class"], strict=True) if name not in left_out
+    )
+    return (
+        embedded.rows[rows].tolist(),
+        {by: shares.named(labels, samples, names)},
+        {own: sizes[own] for own in names},
+    )

@@ -7,7 +7,7 @@ import itertools
 import time
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from threading import RLock
 from typing import Any
 
@@ -31,7 +31,6 @@ class Answer:
         before, stamp: its label and its `Labelling.stamp` when it was shown. No stamp fits any file.
         is_typed: whether the label may begin a class. One from a button must still be a class.
         refuses: a class that it does not have. Without a label, its entry then stays as it is.
-        suggested: the class of the grid of likely errors in which it was shown.
     """
 
     id: str
@@ -41,7 +40,6 @@ class Answer:
     stamp: str = ""
     is_typed: bool = True
     refuses: str = ""
-    suggested: str = ""
 
 
 @dataclass(frozen=True)
@@ -54,7 +52,6 @@ class Edit:
         orders: the order of the classes' keys before and after it.
         stamps: of all images that it is about, in the order in which they were shown.
         refused: the class that some of these are not of.
-        suggested: that of its answers.
     """
 
     number: int
@@ -63,7 +60,6 @@ class Edit:
     orders: tuple[list[str], list[str]]
     stamps: dict[str, str]
     refused: dict[str, str] = field(default_factory=dict)
-    suggested: str = ""
 
 
 class Editor:
@@ -77,7 +73,6 @@ class Editor:
         self._numbers = itertools.count(time.time_ns() // 1000)  # a page may outlive its server
         self._known: KnownLabels | None = None
         self._revision = 0
-        self._restored: dict[str, tuple[Entry, Entry]] = {}
         self._lock = RLock()
 
     def state(self, work: Labelling) -> dict[str, Any]:
@@ -86,8 +81,8 @@ class Editor:
         ``classes`` are in the order of their keys, with "" for a key that is free.
         """
         with self._lock:
-            self._note_restored(work)
-            if work.record.restored() is not None and time.time() - _saved_at(work) > WRITTEN:
+            restored = work.record.restored()  # if it is empty, the file lacks only values under "asked"
+            if restored == {} and time.time() - _saved_at(work) > WRITTEN:
                 with suppress(UsageError):  # a spreadsheet may lock the file; the answers are used anyway
                     work.record.save({}, {})
             order, known = work.record.class_order(), work.record.read()
@@ -101,7 +96,8 @@ class Editor:
                 "undo": _last(self._done),
                 "redo": _last(self._undone),
                 "skipped": int((~labels.known & (labels.asked == SKIPPED)).sum()),
-                "restored": len(self._restored),
+                "restored": len(restored or ()),
+                "split": work.record.split(),
                 "disputed": len(work.record.disputed()),
             }
 
@@ -123,6 +119,7 @@ class Editor:
             Conflict: if an image, its label or the class is no longer what the person saw.
         """
         with self._lock:
+            _check_settled(work)
             record, before = work.record, work.record.read().labels
             stamps = {one.id: work.stamp(record.row_of[one.id]) for one in answers}
             for one in answers:
@@ -137,8 +134,6 @@ class Editor:
             rows = {record.row_of[one.id]: one for one in answers if one.label or not one.refuses}
             changes = {row: Entry(one.label, one.asked) for row, one in rows.items()}
             edit = self._save(work, changes, {row: one.before for row, one in rows.items()}, stamps, refused)
-            if edit is not None:
-                self._done[-1] = replace(edit, suggested=answers[0].suggested)
             labels = record.read().labels
             if kept := sum(not entry.label and labels.known[row] for row, entry in changes.items()):
                 return f"A subfolder or another table still gives {counted(int(kept), 'image')} a label."
@@ -147,7 +142,7 @@ class Editor:
     def rename(self, work: Labelling, old: str, new: str) -> str:
         """Rename a class, or merge it into another one. Return the name as it was saved."""
         with self._lock:
-            self._note_restored(work)
+            _check_settled(work)
             order, labels = work.record.class_order(), work.record.read().labels
             saved = work.record.rename(old, new)
             name = next(iter(saved.values())).label
@@ -158,6 +153,7 @@ class Editor:
     def settle(self, work: Labelling, images: Collection[str] | None, use_page: bool) -> None:
         """Choose the page's answer or the table's for disputed images, by default for all."""
         with self._lock:
+            _check_settled(work)
             record = work.record
             disputed = record.disputed().items()
             chosen = {row: entry for row, entry in disputed if images is None or record.ids[row] in images}
@@ -168,17 +164,19 @@ class Editor:
                 record.keep_edits(chosen)
 
     def settle_restored(self, work: Labelling, keep: bool) -> None:
-        """Accept the answers that were put back into the table, or else go back to what the editor saved."""
+        """Put the answers that the table lacks into it, or else go on with what the editor has saved."""
         with self._lock:
-            if not keep:
-                changes, before = _applicable(work, self._restored)
-                self._save(work, changes, before, exactly=True)
-            elif work.record.restored() is not None:
+            restored, labels = work.record.restored() or {}, work.record.read().labels
+            if restored and keep:
                 work.record.save({}, {})
-            self._restored = {}
+            elif restored:
+                self._save(work, restored, {row: _entry(labels, row).label for row in restored}, exactly=True)
 
-    def travel(self, work: Labelling, number: int, back: bool) -> tuple[Edit, str]:
+    def travel(self, work: Labelling, number: int, back: bool) -> str:
         """Undo or redo the edit that the page has named. Images that have changed since are left alone.
+
+        Returns:
+            What was done, in words.
 
         Raises:
             Conflict: if another edit comes next, as after a change in a second browser tab.
@@ -187,7 +185,7 @@ class Editor:
             source, target = (self._done, self._undone) if back else (self._undone, self._done)
             verb = "Took back" if back else "Did again"
             if target and target[-1].number == number:
-                return target[-1], f"{verb}: {target[-1].words}."
+                return f"{verb}: {target[-1].words}."
             if not source or source[-1].number != number:
                 raise Conflict("Nothing was changed, because another tab has gone on. Look again.")
             edit, row_of = source[-1], work.record.row_of
@@ -198,19 +196,20 @@ class Editor:
             }
             changes, before = _applicable(work, entries)
             now, then = edit.orders[::-1] if back else edit.orders
-            self._note_restored(work)
+            _check_settled(work)
             if changes:
                 work.record.save(changes, before, then if work.record.class_order() == now else None, True)
             target.append(source.pop())
             left = len(edit.entries) - len(changes)
+            if left and not changes:
+                return f"Nothing has changed, since these were changed elsewhere: {edit.words}."
             rest = f" Left as they are, since they were changed elsewhere: {left:,}." if left else ""
-            return edit, f"{verb}: {edit.words}.{rest}"
+            return f"{verb}: {edit.words}.{rest}"
 
     def _save(
         self, work: Labelling, changes: Mapping[int, Entry], before: Mapping[int, str],
         stamps: dict[str, str] | None = None, refused: dict[str, str] | None = None, exactly: bool = False,
     ) -> Edit | None:  # fmt: skip
-        self._note_restored(work)
         order, labels = work.record.class_order(), work.record.read().labels
         if changes:
             work.record.save(changes, before, order, exactly)
@@ -233,13 +232,11 @@ class Editor:
         self._undone.clear()
         return edit
 
-    def _note_restored(self, work: Labelling) -> None:
-        """Remember which answers the file has lacked, before a save writes them into it again."""
-        if restored := work.record.restored():
-            labels = work.record.read().labels
-            self._restored = {
-                work.record.ids[row]: (_entry(labels, row), own) for row, own in restored.items()
-            }
+
+def _check_settled(work: Labelling) -> None:
+    """Refuse a change while the table lacks answers. Any save would put them back into it, unasked."""
+    if work.record.restored():
+        raise Conflict(f"Not saved: first say whether {work.record.path.name} should get your answers back.")
 
 
 def _entry(labels: Labels, row: int) -> Entry:
@@ -260,7 +257,7 @@ def _in_words(entries: Mapping[str, tuple[Entry, Entry]], refused: int) -> str:
     names = {new.label for _, new in entries.values()}
     what = next(iter(entries)) if len(entries) == 1 else counted(len(entries), "image")
     if not entries:
-        return f"{counted(refused, 'image')} unticked"
+        return f"{counted(refused, 'image')} set aside"
     if names == {""}:
         had_labels = any(old.label for old, _ in entries.values())
         return f"removing the label of {what}" if had_labels else f"skipping {what}"

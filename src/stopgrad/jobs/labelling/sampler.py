@@ -27,17 +27,18 @@ class Question(NamedTuple):
 
 
 class SharesEstimate(NamedTuple):
-    """The shares of the ``samples``, and the ``rows`` to ask for next."""
+    """The shares of the ``samples``, the ``rows`` to ask for next, and the images that are ``counted``."""
 
     by: str
     samples: dict[str, SampleFigures]
     rows: list[int]
+    counted: dict[str, int]
 
     @classmethod
     def of(cls, question: Question, source: ImageSource, record: Record) -> "SharesEstimate":
         """Classify all images."""
-        rows, shares = next_directed(source, record, AHEAD, *question)
-        return cls(*shares.popitem(), rows)
+        rows, shares, counted = next_directed(source, record, AHEAD, *question)
+        return cls(*shares.popitem(), rows, counted)
 
 
 class Sampler:

@@ -1,93 +1,411 @@
-// Confirm the suggestions for one class at once.
+// The one grid of the page. A source fills it; selecting, the keys, saving and undo are the same for all sources.
 import { make } from "../page.js";
-import { button, drawChoice, loaded, redraw, tickable, tickedIn } from "./elements.js";
-import { store } from "./store.js";
-import { Sight, View } from "./view.js";
+import { button, number, write } from "./elements.js";
+import { enlarge } from "./enlarge.js";
+import { loaded } from "./picture.js";
+import { Sight } from "./sight.js";
+import { PAGE } from "./sources/source.js";
+import { go, store } from "./store.js";
+import { fit, Tile } from "./tile.js";
 
-export class Grid extends View {
-  shown = { images: [] }; // with their class
-  sight = new Sight(600, 0.9);
+const EMPTY = { images: [] }; // the page until one has been found
+const FOR_ONE = [300, 0.5], FOR_MANY = [600, 0.9]; // see Sight
+const AHEAD = 5; // pictures that are loaded before their turn
+const STEPS = 50; // edits whose grid comes back when they are undone
+const TOO_SOON = "Not saved: that came too soon for these images. Press it again.";
 
-  constructor(query) {
-    super(query);
-    this.name = make("select");
-    this.name.onchange = () => {
-      this.remember({ name: this.name.value });
-      this.load();
-    };
-    this.tiles = make("div", { className: "tiles", onchange: () => this.ticksChanged() });
-    this.words = make("span");
-    this.confirm = button(this.words, "Enter", () => this.save(), { className: "main" });
-    this.element.append(make("div", { className: "buttons" }, make("label", {}, "Class ", this.name), this.confirm), this.tiles);
+const keyOf = ({ id, stamp }) => `${stamp} ${id}`;
+const isOpen = ({ label, unsure, refused }) => !label && !unsure && !refused;
+const here = () => location.pathname + location.search;
+
+/**
+ * An answer goes to the selected images on the screen, or to the one image that is alone, and is saved at once. The selection
+ * belongs to the address without its `start`, and is kept with the page on which it was made.
+ */
+export class Grid {
+  source;
+  page = EMPTY; // see Source
+  tiles = [];
+  isLoading = false;
+  #selected = new Set(); // by `keyOf`, of all pages
+  #place = "";
+  #turn = 0; // counts the loads, of which only the last is shown
+  #work = Promise.resolve(); // the last load or save
+  #hasNews = false; // whether vectors or a fit have come since the last load began
+  #saves = 0; // that are under way
+  #anchor; // the tile from which Shift selects
+  #sight = new Sight();
+
+  constructor() {
+    this.heading = make("h1");
+    this.about = make("p", { className: "note", role: "status" });
+    this.controls = make("div", { className: "buttons" });
+    this.panel = make("div", { className: "panel" });
+    this.list = make("div", { className: "tiles" });
+    this.area = make("div", { className: "area" }, this.list, this.panel);
+    this.all = button("", "Control+A", () => this.selectAll());
+    this.none = button("", "Escape", () => this.selectNone(), { className: "plain" });
+    this.remove = button("", "Delete Backspace", () => this.takeAway()); // an answer, so it stands among the classes
+    this.accept = button("", "Enter", () => this.confirm(), { className: "main" });
+    this.previous = button("", "ArrowLeft", () => this.turnTo(this.start - PAGE), { ariaLabel: "Previous", title: "Previous" });
+    this.next = button("", "ArrowRight", () => this.goOn());
+    this.range = make("span", { className: "note" });
+    this.smaller = button("", "-", () => this.zoomBy(-1), { ariaLabel: "Smaller", title: "Smaller" });
+    this.larger = button("", "+", () => this.zoomBy(1), { ariaLabel: "Larger", title: "Larger" });
+    this.actions = make(
+      "div", { className: "buttons actions" }, this.all, this.none, make("span", { className: "gap" }), this.accept, this.previous, this.range, this.next,
+    );
+    const sizes = make("div", { className: "buttons sizes" }, this.smaller, this.larger);
+    this.element = make("section", { className: "grid", ariaLabel: "Images" }, make("div", { className: "head" }, this.heading, this.controls, sizes), this.about, this.area, this.actions);
+    new ResizeObserver(() => this.layOut()).observe(this.area);
+    this.list.addEventListener("click", (event) => this.clicked(event));
   }
 
-  get wanted() {
-    return store.classes.find((one) => one === this.query.get("name")) ?? store.classes[0];
+  get start() {
+    return Math.max(0, Math.trunc(Number(this.source.query.get("start"))) || 0);
   }
 
-  async fetch() {
-    const name = this.wanted;
-    if (store.classes.length < 2) return undefined;
-    let images = (await store.current(store.grids.get(name) ?? [])).filter(({ label }) => !label);
-    if (!images.length) {
-      const earlier = store.kept(`unticked ${name}`) ?? [];
-      images = (await store.post("grid", { name })).map((one) => ({ ...one, refuses: earlier.includes(one.id) }));
-    }
-    const tiles = images.map((one) => tickable(one, !one.refuses));
-    const readable = await Promise.all(tiles.map((one) => loaded(one.querySelector("img"))));
-    return { name, images: images.filter((_, at) => readable[at]), tiles: tiles.filter((_, at) => readable[at]) };
+  /** The selected images that are on the screen. */
+  get selection() {
+    return this.page.images.filter((one) => this.#selected.has(keyOf(one)));
   }
 
-  show({ name, images = [], tiles = [] } = {}) {
-    const content = (shown) => JSON.stringify([shown.name, shown.images.map(({ id, stamp }) => [id, stamp])]);
-    if (content({ name, images }) !== content(this.shown)) {
-      this.tiles.replaceChildren(...tiles);
-      this.sight.watch([...this.tiles.querySelectorAll("img")]);
-    }
-    this.shown = { name, images };
-    if (name) this.ticksChanged();
+  /** The class that Enter gives. */
+  get suggestion() {
+    const name = this.page.isAlone ? this.page.images[0]?.suggestion : this.page.suggestion;
+    return store.classes.includes(name) ? name : undefined;
   }
 
-  ticksChanged() {
-    const ticked = tickedIn(this.tiles), { name, images } = this.shown;
-    for (const one of images) one.refuses = !ticked.has(one.id);
-    store.grids.set(name, images);
-    store.keep(`unticked ${name}`, images.filter(({ refuses }) => refuses).map(({ id }) => id));
-    this.draw();
+  get isBusy() {
+    return store.isChanging || this.isLoading || this.#saves > 0 || this.#sight.isWaiting;
   }
 
-  changedOutside({ labels }) {
-    if (labels || !this.shown.images.length) this.load();
+  /** Resolves once nothing is being loaded or saved. */
+  async settled() {
+    for (let work; work !== this.#work;) await (work = this.#work);
   }
 
-  travelled({ name }) {
-    if (name) {
-      this.remember({ name });
-      this.shown = { images: [] };
-    }
+  /** Shows the images of a kind of source, or none. */
+  open(Kind, query) {
+    this.source = Kind && new Kind(query, this);
+    this.#turn += 1;
+    this.isLoading = false;
+    this.#show(EMPTY, []);
+    if (!Kind) return;
+    this.controls.replaceChildren(...this.source.controls);
+    this.panel.replaceChildren(...this.source.panel);
     this.load();
   }
 
-  save() {
-    const { name, images } = this.shown;
-    if (!images.length || !this.mayAnswer()) return;
-    const confirmed = { label: name, asked: "confirmed", is_typed: false };
-    store.answer(images.map((one) => [one, one.refuses ? { refuses: name } : confirmed]), () => {
-      store.grids.delete(name);
-      this.load();
+  /** Changes the query of the source, and shows its first page unless the `changes` name a start. */
+  go(changes, { replaces = false, isFresh = false } = {}) {
+    const { query } = this.source;
+    for (const [key, values] of Object.entries({ start: 0, ...changes })) {
+      query.delete(key);
+      for (const value of [values].flat().filter(Boolean)) query.append(key, value);
+    }
+    history[replaces ? "replaceState" : "pushState"](null, "", `${location.pathname}${query.size ? `?${query}` : ""}`);
+    if (!("start" in changes)) {
+      store.error = "";
+      this.#show(EMPTY, []);
+    }
+    this.load({ isFresh });
+  }
+
+  turnTo(start) {
+    if (!store.isChanging) this.go({ start: Math.max(0, start) }, { replaces: true });
+  }
+
+  /** Shows the page that was left unfinished here, or else a new one. `page` is one to show instead. */
+  load({ isFresh = false, page } = {}) {
+    const turn = ++this.#turn, query = new URLSearchParams(this.source.query);
+    query.delete("start");
+    this.#place = `grid ${location.pathname}?${query}`;
+    const kept = store.kept(this.#place) ?? {};
+    this.#selected = new Set(kept.selected);
+    this.isLoading = true;
+    this.#hasNews = false;
+    store.emit("change");
+    this.#work = (async () => {
+      let found = [EMPTY, []];
+      try {
+        await store.settled(); // or it could show images that are just being labelled
+        found = await this.#ready(page ?? (!isFresh && await this.#resumed(kept)));
+        if (!found[1].length && turn === this.#turn) found = await this.#ready({ ...await this.source.find(this.start), start: this.start });
+      } catch (error) {
+        if (turn === this.#turn) store.error ||= error.message;
+      }
+      if (turn !== this.#turn) return;
+      this.isLoading = false;
+      this.#show(...found, kept.seen);
+      if (!kept.selected) this.#selected = new Set(this.page.images.filter(({ id }) => this.page.name && id === query.get("id")).map(keyOf));
+      this.#keep();
+      if (this.#hasNews) this.changedOutside({ labels: false });
+    })();
+    store.loading = this.#work;
+  }
+
+  async #resumed({ page }) {
+    if (!page || page.start !== this.start || ![page.suggestion, page.name].every((name) => !name || store.classes.includes(name))) return undefined;
+    const images = await store.current(page.images, page.isAlone);
+    const isDone = page.isAlone ? images[0]?.label !== page.images[0].label : page.total === undefined && !images.some(isOpen);
+    return isDone ? undefined : { ...page, images };
+  }
+
+  /** Returns a page without the images that cannot be shown, and its tiles. An image that is alone has the `rest` after it. */
+  async #ready(page) {
+    if (!page?.images) return [{ images: [] }, []];
+    const { images, isAlone } = page, { side } = this.#fit(isAlone ? 1 : images.length);
+    const present = new Map(this.tiles.filter((one) => one.isAlone === Boolean(isAlone)).map((one) => [keyOf(one.image), one]));
+    const tileOf = (image) => present.get(keyOf(image)) ?? new Tile(image, side, Boolean(isAlone));
+    if (!isAlone) {
+      const tiles = images.map(tileOf), readable = await Promise.all(tiles.map((one) => loaded(one.picture)));
+      return [{ ...page, images: images.filter((_, at) => readable[at]) }, tiles.filter((_, at) => readable[at])];
+    }
+    for (const [at, image] of images.entries()) {
+      const [tile] = images.slice(at, at + AHEAD).map(tileOf);
+      if (await loaded(tile.picture)) return [{ ...page, images: [image], rest: page.asksAgain ? [] : images.slice(at + 1) }, [tile]];
+    }
+    return [{ ...page, images: [] }, []];
+  }
+
+  /** `seen` names images that were on the screen before. */
+  #show(page, tiles, seen = []) {
+    const isSame = tiles.length === this.tiles.length && tiles.every((one, at) => one === this.tiles[at]);
+    const stay = new Set(this.tiles.filter((one) => this.#sight.hasSeen(one.picture)));
+    Object.assign(this, { page, tiles });
+    tiles.forEach((one, at) => { one.image = page.images[at]; });
+    if (!isSame) {
+      this.list.replaceChildren(...tiles.map((one) => one.element));
+      this.area.scrollTop = 0;
+      this.#anchor = undefined;
+      const unseen = tiles.filter((one) => !stay.has(one) && !seen.includes(one.image.id));
+      this.#sight.watch(unseen.map((one) => one.picture), ...(page.isAlone ? FOR_ONE : FOR_MANY));
+    }
+    store.emit("change");
+    this.layOut();
+  }
+
+  /** Keeps the selection, and the page if work on it has begun. */
+  #keep() {
+    const { page } = this, isBegun = this.selection.length || (page.total === undefined && !page.isAlone && !page.images.every(isOpen));
+    if (page.total === undefined && page.images.length) this.#selected = new Set(this.selection.map(keyOf)); // a round does not come again
+    store.keep(this.#place, isBegun || this.#selected.size || this.source.query.has("id") ? { selected: [...this.#selected], page: isBegun ? page : undefined } : null);
+    store.emit("change");
+  }
+
+  #fit(count) {
+    return fit(this.area.clientWidth - 8, this.area.clientHeight - 8, count, this.source.hasCaptions, store.kept("zoom") ?? 0);
+  }
+
+  layOut() {
+    if (!this.tiles.length) return;
+    this.size = this.#fit(this.tiles.length);
+    this.list.style.gridTemplateColumns = `repeat(${this.size.columns}, ${this.size.side}px)`;
+    for (const tile of this.tiles) tile.resize(this.size.side);
+  }
+
+  /** An image that fills the grid already is opened in the whole window. */
+  zoomBy(levels) {
+    if (levels > 0 && this.tiles.length === 1) enlarge(this.page.images[0]);
+    else if (levels < 0 || !this.size.isLargest) store.keep("zoom", Math.max(0, (store.kept("zoom") ?? 0) + levels));
+    this.layOut();
+    store.emit("change");
+  }
+
+  clicked(event) {
+    const at = this.tiles.findIndex((one) => one.box === event.target);
+    if (at < 0) return;
+    const from = event.shiftKey ? this.#anchor ?? at : at, range = this.tiles.slice(Math.min(at, from), Math.max(at, from) + 1);
+    this.#anchor = at;
+    this.#sight.accept(this.tiles[at].picture);
+    this.select(range.filter((one) => one === this.tiles[at] || !one.image.label || this.tiles[at].image.label), event.target.checked);
+  }
+
+  select(tiles, isSelected) {
+    for (const { image } of tiles) this.#selected[isSelected ? "add" : "delete"](keyOf(image));
+    store.error = "";
+    if (this.isLoading) store.emit("change");
+    else this.#keep();
+  }
+
+  selectNone() {
+    this.#selected.clear();
+    this.select([], false);
+  }
+
+  /** Images that have an answer are left out, unless all have one. */
+  selectAll() {
+    const open = this.tiles.filter(({ image }) => isOpen(image));
+    this.select(open.length ? open : this.tiles, true);
+  }
+
+  /** Gives the selected images a class; no name marks them as unsure. Resolves to the number of the edit, or true, if it was saved. */
+  give(label, isNew = false) {
+    return this.#save(() => {
+      const images = this.page.isAlone ? this.page.images : this.selection;
+      if (!images.length) return this.tiles.length ? "First select the images: click them, or select all." : "There is no image to label here.";
+      return images.map((one) => [one, { label, asked: label ? this.#askedAs(one) : "skipped", is_typed: isNew }]);
     });
   }
 
+  /** Gives the suggested class, and goes on to the next images. */
+  confirm() {
+    return this.#save(() => {
+      const { suggestion, page } = this, accepted = this.#accepted();
+      const refused = page.learns ? page.images.filter((one) => isOpen(one) && !accepted.includes(one)) : [];
+      if (!suggestion || !accepted.length) return [];
+      return [...accepted.map((one) => [one, { label: suggestion, asked: this.#askedAs(one), is_typed: false }]), ...refused.map((one) => [one, { refuses: suggestion }])];
+    }, true);
+  }
+
+  /** Takes the labels of the selected images away. Those without one are not of the suggested class. */
+  takeAway() {
+    return this.#save(() => this.#removable().map((one) => [one, one.label ? { label: "" } : { refuses: this.suggestion }]));
+  }
+
+  goOn() {
+    if (!this.page.learns) return this.turnTo(this.start + PAGE);
+    return this.#save(() => this.page.images.filter(isOpen).map((one) => [one, { refuses: this.suggestion }]), true);
+  }
+
+  #askedAs(image) {
+    return this.page.isAlone ? image.asked : "confirmed"; // the server knows that a correction changes nothing of this
+  }
+
+  #accepted() {
+    const { page, selection } = this;
+    return page.isAlone ? page.images : selection.length || !page.isLikely ? selection : page.images.filter(isOpen);
+  }
+
+  #removable() {
+    return this.selection.filter((one) => one.label || (this.page.learns && isOpen(one)));
+  }
+
+  /** `answersNow` returns pairs of an image and its answer, or why there are none. A save that is under way is waited for. */
+  #save(answersNow, endsPage = false) {
+    const turn = this.#turn, before = this.#work;
+    if (this.isLoading) return Promise.resolve(store.refuse(TOO_SOON));
+    this.#saves += 1;
+    store.emit("change");
+    this.#work = (async () => {
+      await before;
+      if (turn !== this.#turn || store.isChanging) return store.refuse(TOO_SOON);
+      const pairs = answersNow();
+      if (typeof pairs === "string") return store.refuse(pairs);
+      return pairs.length && this.#wereSeen(pairs.map(([image]) => image)) && this.#send(pairs, endsPage);
+    })().finally(() => {
+      this.#saves -= 1;
+      store.emit("change");
+    });
+    return this.#work;
+  }
+
+  /** If one of the images is out of view, the grid scrolls to it. */
+  #wereSeen(images) {
+    const unseen = this.tiles.filter((one) => images.includes(one.image) && !this.#sight.hasSeen(one.picture));
+    const hidden = unseen.find((one) => this.#sight.isHidden(one.picture));
+    hidden?.element.scrollIntoView();
+    if (unseen.length) store.refuse(hidden ? "Not saved: look at these images too, and then press it again." : TOO_SOON);
+    return !unseen.length;
+  }
+
+  async #send(pairs, endsPage) {
+    const { page } = this, turn = this.#turn, place = this.#place, address = here(), last = store.state.undo?.number;
+    const seen = page.images.filter((_, at) => this.#sight.hasSeen(this.tiles[at].picture)).map(({ id }) => id);
+    const before = { selected: [...this.#selected], page: { ...page, rest: [] }, seen };
+    const taken = pairs.map(([one]) => keyOf(one)).filter((key) => this.#selected.delete(key)); // at once, since the next ones may be clicked meanwhile
+    const isSaved = await store.answer(pairs), edit = store.state.undo?.number === last ? undefined : store.state.undo?.number;
+    const keepStep = (redo) => edit && store.keep("steps", [...store.kept("steps") ?? [], { edit, place, address, undo: before, redo }].slice(-STEPS));
+    if (!isSaved) {
+      keepStep({}); // only the reply may have been lost
+      store.keep(place, before);
+      if (this.source && this.#place === place) this.load();
+      return false;
+    }
+    const refusals = new Map(pairs.map(([{ id }, { refuses }]) => [id, refuses]));
+    let images = page.images.map((one) => (refusals.has(one.id) ? { ...one, refused: refusals.get(one.id) } : one));
+    const isPassed = page.isAlone || endsPage;
+    if (!isPassed) images = await store.current(images).catch(() => images);
+    const isDone = isPassed || (page.images.some(isOpen) && !images.some(isOpen));
+    const after = { selected: before.selected.filter((key) => !taken.includes(key)), page: isDone ? undefined : { ...page, images }, seen };
+    keepStep(after);
+    if (turn !== this.#turn) store.keep(place, after);
+    else this.#afterSaving({ ...page, images }, isDone);
+    return edit ?? true;
+  }
+
+  #afterSaving(page, isDone) {
+    const hasNext = this.start + PAGE < page.total;
+    store.keep(this.#place, { selected: [...this.#selected] });
+    if (isDone && hasNext) this.turnTo(this.start + PAGE);
+    else if (isDone && page.total === undefined) this.load({ isFresh: true, page: page.isAlone ? { ...page, images: page.rest } : undefined });
+    else if (isDone) this.#renew(page);
+    else if (String(page.images.map(keyOf)) !== String(this.page.images.map(keyOf))) this.load({ page });
+    else {
+      this.#show(page, this.tiles);
+      this.#keep();
+    }
+  }
+
+  /** Shows a page again, with the present labels of its images. */
+  #renew(page) {
+    store.keep(this.#place, { selected: [...this.#selected], page });
+    this.load();
+  }
+
+  changedOutside({ labels }) {
+    this.#hasNews = true;
+    if (!this.source || (!labels && (this.tiles.length || this.isLoading))) return;
+    this.source.forget();
+    if (this.tiles.length && !this.isLoading && (this.page.total === undefined || this.selection.length)) this.#renew(this.page);
+    else this.load();
+  }
+
+  /** Goes to where an edit was made, and shows the images and the selection as they were before it, or after it. */
+  travelled({ way, edit }) {
+    const step = store.kept("steps")?.find((one) => one.edit === edit);
+    if (!this.source) return;
+    if (!step) {
+      this.changedOutside({ labels: true });
+      return;
+    }
+    store.keep(step.place, step[way]);
+    if (step.address === here()) this.load();
+    else go(step.address);
+  }
+
   draw() {
-    const { name, images } = this.shown, ticked = images.filter(({ refuses }) => !refuses).length;
-    const heading = images.length ? `Are these all “${name}”?` : this.isLoading ? "Many at once" : "No suggestions";
-    let about = store.classes.length > 1 ? "Choose another class." : "First label images of two classes, one by one.";
-    if (images.length || this.isLoading) about = "Untick those that are not. The least certain come last. Nothing is saved until you confirm.";
-    const words = this.sight.hidden ? "Show the rest" : `Confirm ${ticked}`;
-    for (const [element, text] of [[this.heading, heading], [this.about, about], [this.words, words]]) redraw(element, text, () => [text]);
-    drawChoice(this.name, this.wanted);
-    this.confirm.disabled = !images.length;
-    this.confirm.classList.toggle("waiting", this.isBusy);
-    this.tiles.inert = store.isChanging;
+    if (!this.source) return;
+    const { page, selection, suggestion, source } = this, { images, total, isAlone } = page, count = selection.length;
+    if (!this.isLoading || page === EMPTY) {
+      const [heading, about] = store.state.fault ? ["Waiting", "The page goes on by itself once this is mended."] : this.isLoading ? ["Looking for images …", ""] : source.describe(page);
+      write(this.heading, heading);
+      write(this.about, about);
+      Object.assign(this.heading, { title: heading });
+    }
+    source.draw(page);
+    this.panel.hidden = images.length > 0;
+    this.list.classList.toggle("captioned", source.hasCaptions);
+    for (const tile of this.tiles) tile.draw(this.#selected.has(keyOf(tile.image)), source.caption(tile.image, page));
+    const accepted = this.#accepted().length, removable = this.#removable(), elsewhere = this.#selected.size - count;
+    const isMany = images.length > 0 && !isAlone, isPaged = total > PAGE;
+    const whom = count ? `${count} as` : !page.isLikely ? "as" : `${accepted < images.length ? "the other" : "all"} ${accepted} as`;
+    for (const [one, isShown, words, isEnabled = true] of [
+      [this.all, isMany, "Select all"],
+      [this.none, isMany && count + elsewhere > 0, `${count} selected${elsewhere > 0 ? `, ${elsewhere} on other pages` : ""}`],
+      [this.remove, isMany, page.learns && !removable.some(({ label }) => label) ? `Not “${suggestion}”` : "Remove the label", removable.length > 0],
+      [this.accept, Boolean(suggestion && images.length), `Confirm ${isAlone ? "" : `${whom} `}“${suggestion}”`, accepted > 0],
+      [this.previous, isPaged, "", this.start > 0],
+      [this.next, isPaged || (isMany && page.learns), page.learns ? "None of these" : "Next", !isPaged || this.start + PAGE < total],
+      [this.smaller, images.length > 0, "", isMany && store.kept("zoom") > 0],
+      [this.larger, images.length > 0, ""],
+    ]) {
+      Object.assign(one, { hidden: !isShown, disabled: !isEnabled });
+      write(one.words, words);
+    }
+    this.none.title = "Select none. An answer goes only to the images on the screen.";
+    this.accept.classList.toggle("waiting", this.isBusy);
+    write(this.range, isPaged ? `${number(Math.min(this.start + 1, total))} to ${number(Math.min(this.start + PAGE, total))} of ${number(total)}` : "");
   }
 }

@@ -1,103 +1,83 @@
-// The part "Label": its views, the history that they share, and the summary beside them.
-import { make, ROOT } from "../page.js";
-import { Check } from "./check.js";
-import { button } from "./elements.js";
+// The labelling page. The steps "Label" and "Check" show the grid, between its sources and the classes; "Results" takes their place.
+import { make } from "../page.js";
+import { link, number, redraw } from "./elements.js";
 import { Grid } from "./grid.js";
 import { listenToKeys } from "./keys.js";
-import { MapTab } from "./map.js";
-import { More } from "./more.js";
-import { Poor } from "./poor.js";
+import { FolderMap } from "./map.js";
+import { Naming } from "./naming.js";
 import { Progress } from "./progress.js";
 import { Questions } from "./questions.js";
-import { Review } from "./review.js";
-import { Duplicates, Search } from "./similar.js";
-import { Shares } from "./shares.js";
-import { Single } from "./single.js";
-import { Statement } from "./statement.js";
+import { Results } from "./results.js";
+import { sourceAt, SOURCES } from "./sources/index.js";
+import { Steps } from "./steps.js";
 import { store } from "./store.js";
 import { Summary } from "./summary.js";
 
-const VIEWS = [
-  ["", "One by one", Single],
-  ["grid", "Many at once", Grid],
-  ["check", "Check", Check],
-  ["shares", "Shares", Shares],
-  ["review", "Review", Review],
-  ["map", "Map", MapTab],
-  ["search", "Search", Search],
-  ["more", "Find more", More],
-  ["poor", "Blank and blurred", Poor],
-  ["duplicates", "Duplicates", Duplicates],
-];
-
-function write(element, text) {
-  if (element.textContent !== text) element.textContent = text; // or a screen reader would repeat it
-}
-
-/** The buttons for undo and redo, and the line that says what has happened last. */
-class History {
-  constructor() {
-    this.words = make("span");
-    this.undo = button(this.words, "Control+Z", () => store.travel("undo"));
-    this.redo = button("Redo", "Control+Y", () => store.travel("redo"));
-    this.said = make("p", { className: "note", role: "status" });
-    this.element = make("div", { className: "history" }, this.said, this.undo, this.redo);
-  }
-
-  draw() {
-    const { undo, redo } = store.state;
-    write(this.words, undo ? `Undo ${undo.words}` : "Undo");
-    write(this.said, store.said);
-    this.undo.title = this.words.textContent;
-    this.redo.title = redo ? `Redo ${redo.words}` : "";
-    this.undo.disabled = !undo;
-    this.redo.disabled = !redo;
-  }
-}
+const RESULTS = ["results", "shares"]; // the paths of the third step
 
 export class Label {
+  isLasting = true;
+  #left = new AbortController();
+
   constructor(root) {
-    this.root = root;
-    this.left = new AbortController();
+    this.root = Object.assign(root, { className: "label", ariaBusy: true });
+    this.built = this.#build();
   }
 
-  async enter(item, query) {
-    const [here, title, Shown] = VIEWS.find(([path]) => path === item) ?? VIEWS[0];
-    const { root, left: { signal } } = this;
-    document.title = `${title} · stopgrad`;
-    await store.settled(); // or the view could show images that are just being labelled
+  async #build() {
+    const { root } = this, { signal } = this.#left;
+    await store.settled();
     await store.look();
     if (signal.aborted) return;
-    store.error = "";
-    const links = VIEWS.map(([path, textContent]) => make("a", {
-      href: path ? `${ROOT}label/${path}` : `${ROOT}label`, textContent, ...(path === here && { "aria-current": "page" }),
-    }));
-    const view = new Shown(query), past = new History(), beside = [new Questions(), new Statement(Shown === Check), new Progress(), new Summary()];
-    const fault = make("p", { className: "wrong", role: "alert" });
-    root.className = "label";
-    root.append(
-      make("nav", { className: "tabs", "aria-label": "Tasks" }, ...links), fault,
-      make(
-        "div", { className: "labelling" }, make("div", {}, past.element, view.element),
-        make("section", { className: "summary", ariaLabel: "Summary" }, ...beside.map(({ element }) => element)),
-      ),
+    if (!store.table) throw new Error(store.silence);
+    const grid = new Grid();
+    Object.assign(this, { grid, steps: new Steps(), map: new FolderMap(grid), naming: new Naming(grid), results: new Results() });
+    Object.assign(this, { summary: new Summary(), progress: new Progress(), questions: new Questions(), sources: make("nav", { className: "sources", ariaLabel: "Images to show" }) });
+    this.desk = make(
+      "div", { className: "desk" }, make("div", { className: "side left" }, make("section", {}, make("h2", {}, "Show"), this.sources), this.map.element),
+      grid.element, make("div", { className: "side" }, this.naming.element, this.summary.element),
     );
-    store.addEventListener("change", () => {
-      write(fault, store.silence || store.state.fault || store.error);
-      for (const part of [view, past, ...beside]) part.draw();
-      root.ariaBusy = view.isBusy;
-    }, { signal });
-    store.addEventListener("outside", ({ detail }) => view.changedOutside(detail), { signal });
-    store.addEventListener("travel", ({ detail }) => view.travelled(detail), { signal });
-    signal.addEventListener("abort", () => view.leave());
+    root.append(this.steps.element, this.progress.alarm, this.desk, this.results.element, this.progress.element);
+    store.addEventListener("change", () => this.draw(), { signal });
+    store.addEventListener("outside", ({ detail }) => grid.changedOutside(detail), { signal });
+    store.addEventListener("travel", ({ detail }) => grid.travelled(detail), { signal });
     addEventListener("focus", () => store.look(), { signal });
-    listenToKeys(root, signal);
-    view.load();
+    listenToKeys(root, this.naming, signal);
     store.follow(signal);
   }
 
+  async enter(path, query) {
+    if (!this.grid) await this.built;
+    if (this.#left.signal.aborted) return;
+    const entry = RESULTS.includes(path) ? undefined : sourceAt(path, query);
+    Object.assign(this, { entry, step: entry?.step ?? "results" });
+    document.title = `${entry?.name ?? "Results"} · stopgrad`;
+    document.querySelector("dialog:not(.question)")?.close();
+    store.error = "";
+    this.desk.hidden = !entry;
+    this.results.element.hidden = Boolean(entry);
+    if (path !== "map" || !query.has("part")) this.map.isWide = path === "map";
+    if (path === "map" && !query.has("part")) {
+      this.map.set({ isFolded: false, ...Object.fromEntries([...query].filter(([key]) => ["colour", "dots"].includes(key))) });
+    }
+    this.grid.open(entry?.Kind, query);
+    if (path === "shares") this.results.shares.element.scrollIntoView();
+  }
+
+  draw() {
+    const { entry, step, grid } = this, { skipped } = store.state;
+    if (!step) return;
+    const sources = SOURCES.filter((one) => one.step === step);
+    this.steps.draw(step, !entry || entry === sources[0]);
+    redraw(this.sources, [entry?.name, skipped], () => sources.map((one) => link(
+      one.flag === "skipped" && skipped ? `${one.name} ${number(skipped)}` : one.name, one.href, { title: one.about, ...(one === entry && { "aria-current": "page" }) },
+    )));
+    for (const part of [...(entry ? [grid, this.map, this.naming, this.summary] : [this.results]), this.progress, this.questions]) part.draw();
+    this.root.ariaBusy = entry ? grid.isBusy : store.isChanging || this.results.shares.isLoading;
+  }
+
   leave() {
-    this.left.abort();
-    document.querySelector("dialog")?.close();
+    this.#left.abort();
+    this.grid?.open();
   }
 }

@@ -1,8 +1,8 @@
 // The canvas of the map: dots and pictures, zooming, and the lasso.
 import { make } from "../page.js";
-import { picture } from "./elements.js";
+import { picture } from "./picture.js";
 
-const PICTURE = 38, CELL = 76; // px of a picture, and of the square that holds at most one
+const PICTURE = 34, CELL = 76; // px of a picture, and of the square that holds at most one
 const CLICK = 5, REACH = 20; // px that a click may move, and may lie from an image
 const DEEPEST = 14; // each level zooms in by the square root of 2
 const KEPT = 2000; // pictures
@@ -19,9 +19,11 @@ function isInside(x, y, polygon) {
 
 /** Images are known by their places in the lists of the `map`. The map also keeps its `view` and its `pictures`. */
 export class Plane {
-  element = make("canvas", { role: "img", ariaLabel: "Map of the images. The list “Open a cluster” leads to the same images." });
+  element = make("canvas", { role: "img", ariaLabel: "Map of the images. The buttons below it lead to the same images." });
   colours = { index: [], list: [] };
   hasPictures = true;
+  marked = []; // the images that are in the grid
+  withheld = -1; // an image that must get no picture, whose frame would tell its class
   #base = make("canvas"); // all but the lasso and the highlight
   #shown = []; // the images that have a picture
   #drag = null;
@@ -74,6 +76,15 @@ export class Plane {
     this.redraw();
   }
 
+  get isDragged() {
+    return Boolean(this.#drag);
+  }
+
+  mark(marked, withheld) {
+    Object.assign(this, { marked, withheld });
+    this.#later();
+  }
+
   left(one) {
     return this.width / 2 + (this.map.x[one] - this.map.view.x) * this.scale[0];
   }
@@ -100,7 +111,7 @@ export class Plane {
 
   /** The image whose picture is at a point, or else whose dot is nearest. */
   nearest(x, y) {
-    let best = this.#shown.find((one) => Math.max(Math.abs(this.left(one) - x), Math.abs(this.top(one) - y)) < PICTURE / 2);
+    let best = this.#shown.find((one) => one !== this.withheld && Math.max(Math.abs(this.left(one) - x), Math.abs(this.top(one) - y)) < PICTURE / 2);
     if (best !== undefined) return best;
     for (let one = 0, least = REACH ** 2; one < this.map.ids.length; one += 1) {
       const distance = (this.left(one) - x) ** 2 + (this.top(one) - y) ** 2;
@@ -143,14 +154,24 @@ export class Plane {
     if (lit !== undefined) clusters.forEach((own, one) => own === lit && this.#dot(context, one));
     for (const one of this.#shown) {
       const image = this.#picture(one), [x, y] = [this.left(one) - PICTURE / 2, this.top(one) - PICTURE / 2];
-      if (!image.naturalWidth) continue;
+      if (!image.naturalWidth || one === this.withheld) continue;
       const [width, height] = [image.naturalWidth, image.naturalHeight].map((px, _, both) => (px * PICTURE) / Math.max(...both));
       context.globalAlpha = lit === undefined || clusters[one] === lit ? 1 : 0.6;
       context.fillStyle = this.colours.list[this.colours.index[one]];
       context.fillRect(x - 3, y - 3, PICTURE + 6, PICTURE + 6);
       context.drawImage(image, x + (PICTURE - width) / 2, y + (PICTURE - height) / 2, width, height);
     }
+    context.globalAlpha = 1;
+    for (const [strokeStyle, lineWidth] of [[getComputedStyle(this.element).backgroundColor, 4], [ink, 1.5]]) {
+      context.beginPath();
+      for (const one of this.marked) {
+        context.moveTo(this.left(one) + 5, this.top(one));
+        context.arc(this.left(one), this.top(one), 5, 0, 2 * Math.PI);
+      }
+      Object.assign(context, { strokeStyle, lineWidth }).stroke();
+    }
     if (!this.#drag || this.#drag.pans) return;
+    context.beginPath();
     for (const [x, y] of this.#drag.path) context.lineTo(x, y);
     context.closePath();
     Object.assign(context, { strokeStyle: ink, fillStyle: "#1560a833", lineWidth: 2 });
@@ -166,7 +187,7 @@ export class Plane {
   /** Also chooses the image nearest to the middle of each square. The squares move with the map, so few pictures change. */
   #paintDots(context) {
     const { x, y, ids, view } = this.map, cells = new Map();
-    this.dot = Math.min(7, Math.max(1.5, (300 * 2 ** (view.level / 2)) / Math.sqrt(ids.length)));
+    this.dot = Math.min(7, Math.max(1.5, (0.45 * Math.sqrt(this.width * this.height) * 2 ** (view.level / 2)) / Math.sqrt(ids.length)));
     for (let turn = 0; turn < ids.length; turn += 1) {
       const one = (turn * 1000003) % ids.length; // a prime mixes the order, or the last subfolder would hide the others
       if (Math.abs(this.left(one) / this.width - 0.5) > 0.5 || Math.abs(this.top(one) / this.height - 0.5) > 0.5) continue;

@@ -1,40 +1,75 @@
-// What the page has to tell or ask after an editor has saved the table.
+// What the page has to ask after an editor has saved the table. Labelling waits for the answer.
 import { make } from "../page.js";
-import { button, counted, redraw, tile } from "./elements.js";
+import { button, buttons, counted, note, redraw, showDialog } from "./elements.js";
+import { picture } from "./picture.js";
 import { store } from "./store.js";
 
-const named = (label) => (label ? `“${label}”` : "no label");
-const buttons = (...children) => make("div", { className: "buttons" }, ...children);
+const quoted = (label) => (label ? `“${label}”` : "no label");
+const heading = (text) => make("h2", {}, text);
+const rest = (count, images) => count > images.length && images.length > 0 && note(`These are the first ${images.length}.`);
 
 function choice(text, path, content) {
   return button(text, "", () => store.change(path, content, () => store.emit("outside", { labels: true })));
 }
 
-function question(image) {
-  const ids = [image.id];
-  return make("div", { className: "question" }, make("div", { className: "tiles" }, tile(image, image.id)), buttons(
-    choice(`Page: ${named(image.answer)}`, "settle", { ids, use_page: true }),
-    choice(`Table: ${named(image.label)}`, "settle", { ids, use_page: false }),
-  ));
+const pictures = (images, below) => make(
+  "div", { className: "small-pictures", tabIndex: 0 }, ...images.map((one) => make("figure", {}, picture(one), make("figcaption", {}, make("div", {}, one.id), ...below(one)))),
+);
+
+function aboutRestored(file, count, images) {
+  return [
+    heading(`${file} lacks ${counted(count, "answer")} that you gave here`),
+    make("p", {}, "An older copy was put back, or a spreadsheet has saved the version that it had opened. The file stays as it is until you choose."),
+    pictures(images, ({ page, table }) => [make("div", {}, `Page: ${quoted(page)}`), make("div", {}, `File: ${quoted(table)}`)]), rest(count, images),
+    buttons(choice("Add my answers to the file", "restored", { use_page: true }), choice("Use the file as it is", "restored", { use_page: false })),
+    note("The file's other edits are kept either way."),
+  ];
+}
+
+function aboutDisputed(file, count, images) {
+  return [
+    heading(`The page and ${file} disagree about ${counted(count, "image")}`), make("p", {}, "Which is right?"),
+    pictures(images, ({ id, page, table }) => [
+      choice(`Page: ${quoted(page)}`, "settle", { ids: [id], use_page: true }), choice(`File: ${quoted(table)}`, "settle", { ids: [id], use_page: false }),
+    ]), rest(count, images),
+    count > 1 && buttons(choice("The page, for all", "settle", { use_page: true }), choice("The file, for all", "settle", { use_page: false })),
+  ];
+}
+
+function aboutSplit(file, [old, name]) {
+  return [
+    heading(`Are “${old}” and “${name}” one class?`),
+    make("p", {}, `“${old}” was renamed to “${name}” in the page or in ${file}. Meanwhile the other gave the old name to ${counted(store.countOf(old), "image")}.`),
+    buttons(choice(`Merge into “${name}”`, "rename", { old, new: name }), choice("Keep both", "split", { name: old })),
+  ];
 }
 
 export class Questions {
-  element = make("div", { role: "alert" });
+  content = make("div", { tabIndex: -1, autofocus: true }); // no button gets the focus, or the next Enter would answer unread
+  fault = make("p", { className: "wrong", role: "alert" });
+  #images = {};
+  #asked; // the state for which they were fetched
 
   draw() {
-    const { disputed, restored, file } = store.state, images = store.summary?.disputed ?? [];
-    redraw(this.element, [disputed, restored, images], () => [
-      ...(disputed ? [
-        make("p", { className: "wrong" }, `The page and ${file} disagree about ${counted(disputed, "image")}. Which is right?`),
-        ...images.map(question),
-      ] : []),
-      ...(disputed > 1 ? [buttons(
-        choice("The page, for all", "settle", { use_page: true }), choice("The table, for all", "settle", { use_page: false }),
-      )] : []),
-      ...(restored ? [
-        make("p", {}, `${file} was saved without your last ${counted(restored, "answer")} here. They are back, and its other edits are kept.`),
-        buttons(choice("OK", "restored", { use_page: true }), choice("I meant to drop them", "restored", { use_page: false })),
-      ] : []),
-    ]);
+    const { disputed, restored, split: [split] = [], revision, fault } = store.state, file = store.state.file.split(/[\\/]/).pop();
+    if (fault || store.silence || !(disputed || restored || split)) {
+      this.dialog?.close();
+      return;
+    }
+    if (this.#asked !== String([revision, disputed, restored])) {
+      this.#asked = String([revision, disputed, restored]);
+      store.get("questions").then((images) => {
+        this.#images = images;
+        this.draw();
+      }, () => { this.#asked = undefined; });
+    }
+    redraw(this.content, [disputed, restored, split, this.#images], () => {
+      if (restored) return aboutRestored(file, restored, this.#images.restored ?? []);
+      return disputed ? aboutDisputed(file, disputed, this.#images.disputed ?? []) : aboutSplit(file, split);
+    });
+    redraw(this.fault, store.error, () => [store.error]);
+    if (this.dialog?.open) return;
+    this.dialog = showDialog({ className: "question", ariaLabel: "A question about the table", oncancel: (event) => event.preventDefault() }, make("div", {}, this.content, this.fault));
+    this.content.focus();
   }
 }

@@ -1,83 +1,84 @@
 // The share of each class in each sample, with its interval.
-import { make, ROOT } from "../page.js";
-import { number, redraw } from "./elements.js";
-import { store } from "./store.js";
-import { View } from "./view.js";
+import { make } from "../page.js";
+import { buttons, link, named, number, redraw, write } from "./elements.js";
+import { pageAddress, store } from "./store.js";
 
 const ROWS = 200; // of more samples, those with the widest intervals are shown
 const WAYS = { all: "whole folder" };
+const COLUMN = 112, BEFORE = 300; // px of a class, and of the columns before the classes
 
 /** What a sample is, as it was last chosen in this tab. The random draws follow it. */
-export const question = () => ({ by: store.kept("shares")?.by ?? null });
+export const sampleKind = () => ({ by: store.kept("shares")?.by ?? null });
 
 const widest = ({ classes }) => Math.max(0, ...Object.values(classes).map(({ low, high }) => high - low));
 
-function cell(figures, text) {
-  if (!figures) return make("td");
-  const [value, ends] = text.split(/(?=\()/), bar = make("span", { className: "interval" });
-  for (const [name, end] of Object.entries(figures)) bar.style.setProperty(`--${name}`, `${100 * end}%`);
-  return make("td", {}, value, make("span", { className: "note", textContent: ends ?? "" }), bar);
+function cell(name, { classes, shown }) {
+  if (!Object.hasOwn(classes, name)) return make("td", {}, "–");
+  const [value, ends] = shown[name].split(/(?=\()/), bar = make("span", { className: "interval" });
+  for (const [key, end] of Object.entries(classes[name])) bar.style.setProperty(`--${key}`, `${100 * end}%`);
+  bar.style.setProperty("--class", store.colourOf(name));
+  return make("td", {}, value, make("small", { textContent: ends ?? "" }), bar);
 }
 
-function tableOf({ by, samples, texts }) {
+/** Classes that do not fit side by side get a second table below, so that none is beyond the edge. */
+function tablesOf({ by, samples, texts, counted }, across) {
   const all = texts.map(([name, shown]) => [name, { ...samples[name], shown }]);
   const classes = store.classes.filter((name) => all.some(([, one]) => Object.hasOwn(one.classes, name)));
   if (all.length > ROWS) all.sort(([, a], [, b]) => widest(b) - widest(a));
-  const head = [WAYS[by] ?? by, "images", "labels", ...classes].map((textContent) => make("th", { textContent }));
-  const rows = all.slice(0, ROWS).map(([name, one]) => make(
-    "tr", {}, make("th", { scope: "row", textContent: name || (by === "all" ? "all" : "(none)") }),
-    ...[one.images, one.labels].map((count) => make("td", { textContent: number(count) })), ...classes.map((own) => cell(Object.hasOwn(one.classes, own) && one.classes[own], one.shown[own])),
+  const parts = Math.ceil(classes.length / across), size = Math.ceil(classes.length / parts), isPart = store.state.without.length > 0;
+  const caption = () => (all.length > ROWS ? [make("caption", { textContent: `The ${ROWS} least certain of ${number(all.length)} samples` })] : []);
+  return Array.from({ length: parts }, (_, part) => classes.slice(part * size, (part + 1) * size)).map((some) => make(
+    "table", {}, ...caption(),
+    make("thead", {}, make("tr", {}, ...[WAYS[by] ?? by, isPart ? "images counted" : "images", "labels", ...some.map(named)].map((one) => make("th", {}, one)))),
+    make("tbody", {}, ...all.slice(0, ROWS).map(([name, one]) => make(
+      "tr", {}, make("th", { scope: "row", textContent: name || (by === "all" ? "all" : "(none)") }),
+      ...[counted[name], one.labels].map((count) => make("td", { textContent: number(count) })), ...some.map((own) => cell(own, one)),
+    ))),
   ));
-  const more = all.length > ROWS ? [make("caption", { textContent: `The ${ROWS} least certain of ${number(all.length)} samples` })] : [];
-  return make("table", {}, ...more, make("thead", {}, make("tr", {}, ...head)), make("tbody", {}, ...rows));
 }
 
-export class Shares extends View {
-  constructor(query) {
-    super(query);
-    this.heading.textContent = "Shares of the classes";
-    this.by = make("select", { onchange: () => this.choose() });
-    this.counted = make("span", { className: "buttons", onchange: () => this.leaveOut() });
-    this.table = make("div", { className: "wide shares", tabIndex: 0 });
-    const narrow = make("a", { href: `${ROOT}label?directed=true`, textContent: "Label random images of the least certain samples" });
-    this.choices = make(
-      "div", {}, make("div", { className: "buttons" }, make("label", {}, "For each ", this.by), narrow), this.counted,
-    );
-    this.element.append(this.choices, this.table);
+export class Shares {
+  #turn = 0;
+  #basis; // the state that they were asked for
+
+  constructor() {
+    this.by = make("select", { onchange: () => store.keep("shares", { by: this.by.value || null }) || store.emit("change") });
+    this.counted = make("div", { className: "buttons", onchange: () => this.leaveOut() });
+    this.about = make("p", { className: "note", role: "status" });
+    this.tables = make("div", { className: "tables" });
+    const narrow = link("Narrow the intervals with random images", pageAddress("", { directed: true }));
+    this.choices = make("div", {}, buttons(make("label", {}, "For each ", this.by), narrow), this.counted);
+    this.element = make("section", { className: "shares", ariaLabel: "Shares" }, make("h2", {}, "Shares of the classes"), this.about, this.choices, this.tables);
+    new ResizeObserver(() => requestAnimationFrame(() => this.element.offsetParent && this.draw())).observe(this.tables);
   }
 
   leaveOut() {
-    const without = [...this.counted.querySelectorAll("input:not(:checked)")].map(({ value }) => value);
-    store.change("leave_out", { without }, () => this.load());
+    store.change("leave_out", { without: [...this.counted.querySelectorAll("input:not(:checked)")].map(({ value }) => value) });
   }
 
-  choose() {
-    store.keep("shares", { by: this.by.value || null });
-    store.error = "";
-    this.load();
-  }
-
-  fetch() {
-    return store.post("shares", question());
-  }
-
-  show(found) {
-    this.shown = found;
-    if (found?.ways) redraw(this.by, found.ways, () => found.ways.map((way) => new Option(WAYS[way] ?? way, way)));
-    if (found?.by) this.by.value = found.by;
-    redraw(this.table, [found?.by, found?.samples ?? null], () => (found?.samples ? [tableOf(found)] : []));
+  async load() {
+    const turn = ++this.#turn;
+    this.isLoading = true;
+    const found = await store.post("shares", sampleKind()).catch((error) => { if (error.status) store.error ||= error.message; });
+    if (turn !== this.#turn) return;
+    Object.assign(this, { shown: found, isLoading: false });
+    store.emit("change");
   }
 
   draw() {
-    const { without = [] } = store.state;
+    const { without = [], revision, version, check, complete, fault } = store.state, basis = JSON.stringify([without, revision, version, check?.audited, fault, sampleKind()]);
+    if (basis !== this.#basis && !fault) this.load();
+    this.#basis = basis;
+    const found = this.shown, across = Math.max(1, Math.floor((this.tables.clientWidth - BEFORE) / COLUMN)), isCurrent = Boolean(found?.is_current);
     let about = "Each share has a 95 % interval, which includes the classifier's errors. ? marks one that is too uncertain to tell.";
-    if (!this.shown?.is_current) about = store.state.complete ? "The shares are being estimated …" : "They are estimated once all images have a vector.";
-    if (store.classes.length < 2) about = "First label images of two classes.";
-    redraw(this.about, about, () => [about]);
+    if (!isCurrent) about = complete ? "The shares are being estimated …" : "They are estimated once all images have a vector.";
+    write(this.about, store.classes.length < 2 ? "First label images of two classes." : about);
     this.choices.hidden = store.classes.length < 2;
-    redraw(this.counted, store.classes, () => ["Among", ...store.classes.map((name) => make(
-      "label", {}, make("input", { type: "checkbox", value: name }), ` ${name}`,
-    ))]);
+    redraw(this.by, found?.ways, () => (found?.ways ?? []).map((way) => new Option(WAYS[way] ?? way, way)));
+    if (found?.by && !this.isLoading && this.by.value !== found.by) this.by.value = found.by;
+    redraw(this.counted, [store.state.classes], () => ["Count", ...store.classes.map((name) => make("label", {}, make("input", { type: "checkbox", value: name }), ` ${name}`))]);
     if (!store.isChanging) for (const box of this.counted.querySelectorAll("input")) box.checked = !without.includes(box.value);
+    this.tables.classList.toggle("outdated", !isCurrent);
+    redraw(this.tables, [found?.by, found?.samples, across, store.state.classes], () => (found?.samples ? tablesOf(found, across) : []));
   }
 }

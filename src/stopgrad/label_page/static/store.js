@@ -1,10 +1,20 @@
-// The page's state, which all views show. It is the server's, and every change goes through `change`.
+// The page's state, which all its parts show. It is the server's, and every change goes through `change`.
 import { ask, ROOT } from "../page.js";
 
 export const address = (path, query = {}) => `${ROOT}api/label/${path}?${new URLSearchParams(query)}`;
-export const viewAddress = (view, query) => `${ROOT}label/${view}?${new URLSearchParams(query)}`;
+export function pageAddress(path, query = {}) {
+  const search = String(new URLSearchParams(query));
+  return `${ROOT}label${path && `/${path}`}${search && `?${search}`}`;
+}
+
+/** Goes to an address of the page, as a link would. */
+export function go(to) {
+  history.pushState(null, "", to);
+  dispatchEvent(new PopStateEvent("popstate"));
+}
+
 const EVERY = 1000; // ms between two looks at the server
-const YIELD = 1000; // ms for which the figures wait for a view's images
+const YIELD = 1000; // ms for which the figures wait for the grid's images
 const SILENT = "The server does not answer. Start stopgrad label again.";
 const REPEATABLE = ["labels", "undo", "redo"]; // the server does these once, however often they arrive
 const pause = (time) => new Promise((resolve) => { setTimeout(resolve, time); });
@@ -14,21 +24,32 @@ const pause = (time) => new Promise((resolve) => { setTimeout(resolve, time); })
  * without this page's doing; "travel" after an undo or a redo.
  */
 class Store extends EventTarget {
-  state = { classes: [] };
+  state = { classes: [], colours: [], counts: [] };
   summary = null;
   said = ""; // what the last change did
   error = ""; // or why it failed
   silence = ""; // why the server cannot be reached
   isChanging = false;
-  loading; // the latest load of a view
-  grids = new Map(); // class -> the images of its grid that is not confirmed yet
-  uploads = []; // the files that were searched for
+  loading; // the latest load of the grid
   #kept = new Map();
   #turn = 0; // counts the changes, so that no earlier reply replaces their state
-  #shown = {}; // the state that the views have loaded their images for
+  #shown = {}; // the state that the grid has loaded its images for
 
   get classes() {
     return this.state.classes.filter(Boolean);
+  }
+
+  get labelled() {
+    return this.state.counts.reduce((sum, [, count]) => sum + count, 0);
+  }
+
+  countOf(name) {
+    return this.state.counts.find(([own]) => own === name)?.[1] ?? 0;
+  }
+
+  /** A class has the same colour in the report. */
+  colourOf(name) {
+    return this.state.colours[this.state.classes.indexOf(name)] ?? "#a9b0b9";
   }
 
   emit(name, detail) {
@@ -45,7 +66,8 @@ class Store extends EventTarget {
   keep(key, value) {
     this.#kept.set(key, JSON.stringify(value));
     try {
-      sessionStorage.setItem(`${key} ${this.table}`, this.#kept.get(key));
+      sessionStorage.removeItem(`${key} ${this.table}`); // an old value must not stay if the new one is too long
+      if (value !== null) sessionStorage.setItem(`${key} ${this.table}`, this.#kept.get(key));
     } catch { /* it lasts until the reload */ }
   }
 
@@ -73,10 +95,10 @@ class Store extends EventTarget {
     return ask(address(path, query), undefined, { method: "POST", headers, body: file ? content : JSON.stringify(content) });
   }
 
-  /** Returns images with their present labels and stamps, without those that are gone. */
-  async current(images) {
-    const now = new Map((await this.post("images", images.map(({ id }) => id))).map((one) => [one.id, one]));
-    return images.filter(({ id }) => now.has(id)).map((one) => ({ ...one, ...now.get(one.id) }));
+  /** Returns images with their present labels and stamps, without those that are gone. Those of an audit are only ever shown `alone`. */
+  async current(images, alone = false) {
+    const now = new Map((await this.post(alone ? "images" : "selection", images.map(({ id }) => id))).map((one) => [one.id, one]));
+    return images.filter(({ id }) => now.has(id)).map((one) => ({ ...one, unsure: false, ...now.get(one.id) }));
   }
 
   /** Makes a change, and lets `then` show its reply. A second one meanwhile is ignored. Returns whether it was made. */
@@ -102,21 +124,14 @@ class Store extends EventTarget {
   }
 
   /** Saves answers for images as they were shown. An answer has a `label` and `asked`, or what it `refuses`. */
-  answer(pairs, then) {
-    return this.change("labels", pairs.map(([{ id, stamp, label }, answer]) => ({ id, stamp, before: label, ...answer })), then);
+  answer(pairs) {
+    return this.change("labels", pairs.map(([{ id, stamp, label }, answer]) => ({ id, stamp, before: label, ...answer })));
   }
 
-  /** Undoes or redoes the edit that the button names. A grid that is taken back returns as it was. */
+  /** Undoes or redoes the edit that the button names. */
   travel(way) {
-    return this.change(way, {}, ({ images, suggested }) => {
-      const given = ({ answer }) => (answer === suggested ? undefined : { label: answer, is_typed: true });
-      if (suggested) this.keep("check", way === "undo" ? { name: suggested, images: images.map((one) => ({ ...one, given: given(one) })) } : null);
-      const names = images.map((one) => one.refuses ?? (one.asked === "confirmed" && !one.label ? one.answer : null));
-      const name = way === "undo" && !suggested && names.every((one) => one && one === names[0]) ? names[0] : undefined;
-      if (name) this.grids.set(name, images);
-      else if (way === "redo") this.grids.clear();
-      this.emit("travel", { way, images, name, suggested });
-    }, { number: this.state[way].number });
+    const edit = this.state[way].number;
+    return this.change(way, {}, () => this.emit("travel", { way, edit }), { number: edit });
   }
 
   async look() {
@@ -156,12 +171,11 @@ class Store extends EventTarget {
     if (this.isSummarising) return;
     this.isSummarising = true;
     while (this.isStale && !this.state.fault) {
-      await pause(0); // the view begins to load
+      await pause(0); // the grid begins to load
       await Promise.race([this.loading, pause(YIELD)]);
       this.isStale = false;
       try {
-        const [figures, recent, disputed] = await Promise.all(["summary", "recent", "disputed"].map((path) => this.get(path)));
-        this.summary = { ...figures, recent, disputed };
+        this.summary = await this.get("summary");
       } catch (error) {
         if (error.status) this.error = error.message;
       }

@@ -257,6 +257,11 @@ class Record:
     def ask(self, wanted: Mapping[int, str]) -> None:
         """Add empty lines for images, with how each was picked. They replace earlier unanswered choices."""
         with self._changing() as (said, lines):
+            if said.restored:  # writing would put them back
+                raise UsageError(
+                    f"{self.path} lacks the page's last answers, as an older copy would; keep or drop them "
+                    "in stopgrad label, or give --out a new name"
+                )
             unanswered = [
                 row for row, line in said.lines.items() if not line.label and line.asked in (CHOSEN, DIRECTED)
             ]
@@ -313,6 +318,18 @@ class Record:
         """Return `Said.restored` of the last table. Any `save` writes these answers into the file again."""
         with self._threads:
             return self._said()[-1].restored
+
+    def split(self) -> list[tuple[str, str]]:
+        """Return the old and the new name of each class that was renamed while others used its old name."""
+        with self._threads:
+            renamed, classes = self._said()[-1].history.renamed, self.read().labels.classes
+            return [(old, new) for old, new in renamed.items() if old in classes and new in classes]
+
+    def keep_apart(self, old: str) -> None:
+        """Accept that a `split` class is two."""
+        with self._changing() as (said, _):
+            said.history.renamed.pop(old, None)
+            said.history.save(self._layers.tables[-1].folder)
 
     def continued_in(self, path: Path, keep: bool = True) -> "Record":
         """Return a record that writes another table. To ``keep`` the labels so far, they are copied there.
@@ -533,6 +550,11 @@ class Record:
                 yield (
                     f"{self.path} and the page disagree about {some(self.ids[row] for row in disputed)}; the "
                     "table is used as it is, until you choose in stopgrad label"
+                )
+            for old, new in table.read().history.renamed.items():
+                yield (
+                    f"'{old}' was renamed to '{new}' while more images got the old name; they are two "
+                    "classes, until you merge them in stopgrad label or in the table"
                 )
             if restored := table.read().restored:
                 yield (

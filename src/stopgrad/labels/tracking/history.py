@@ -69,6 +69,8 @@ class History:
         disputed: the page's answer, where an editor has changed the same row. The table holds meanwhile.
         class_order: the classes in the order of the page's keyboard shortcuts, also those without labels.
         left_out: the classes that the page leaves out of the shares.
+        renamed: the new name of each class that the page or an editor has renamed while the other gave the
+            old name to more images. It is kept until one of the two goes, or the user wants both.
         earlier_classes: those that were read in the table before doubt was an answer. They stay classes.
     """
 
@@ -82,6 +84,7 @@ class History:
     origin: Origin = field(default_factory=Origin)
     class_order: list[str] = field(default_factory=list)
     left_out: list[str] = field(default_factory=list)
+    renamed: dict[str, str] = field(default_factory=dict)
     earlier_classes: set[str] = field(default_factory=set)
 
     @classmethod
@@ -96,6 +99,7 @@ class History:
                 history.unclear, history.origin = set(content["unclear"]), Origin(**content["origin"])
                 history.class_order = list(content.get("class_order", ()))
                 history.left_out = list(content.get("left_out", ()))
+                history.renamed = dict(content.get("renamed", {}))
                 earlier = content.get("earlier_classes", history.labels.values())
                 history.earlier_classes = {name for name in earlier if not _NUMBER.fullmatch(name)}
         if (folder / _CONFIRMED).is_file():
@@ -155,6 +159,20 @@ class History:
             if names and (new := names.most_common(1)[0][0]) and new not in before.values():
                 self.left_out = sorted({*self.left_out, new} - {old})
 
+    def note_splits(self, saved: Mapping[str, str], merged: Mapping[str, str]) -> None:
+        """Find the `renamed` classes, from the labels that an editor has ``saved`` and the ``merged`` ones.
+
+        On the side that has renamed it, a class has no image left, and all that it had have one other name.
+        """
+        classes = set(merged.values())
+        for before, after in ((self.labels, saved), (saved, self.labels)) if saved != merged else ():
+            for old in classes.intersection(before.values()).difference(after.values()):
+                moved = (key for key, label in before.items() if label == old and key in after)
+                names = [after[key] for key in moved if merged.get(key) == after[key]]
+                if len(set(names)) == 1 and (len(names) > 1 or names[0] not in before.values()):
+                    self.renamed[old] = names[0]
+        self.renamed = {old: new for old, new in self.renamed.items() if {old, new} <= classes}
+
     def save(self, folder: Path) -> None:
         """Write all but the confirmed labels."""
         content = {
@@ -166,6 +184,7 @@ class History:
             "class_order": self.class_order,
             "earlier_classes": sorted(self.earlier_classes),
             **({"left_out": self.left_out} if self.left_out else {}),
+            **({"renamed": self.renamed} if self.renamed else {}),
         }
         _write(folder / _RECORD, RECORD.stamped(content))
 

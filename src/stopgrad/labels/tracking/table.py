@@ -304,11 +304,13 @@ class Table:
             found = self._lines(sheet, history)
             placed = placer.place(found.lines, history)
         is_text = sheet is not None and sheet.separator is not None and not is_new(self.place)
+        saved = {line.key: line.label for line in found.lines if line.key and line.label}
         if (restored := merge(sheet if is_text else None, found.lines, placed, placer, history)) is not None:
             found = self._lines(sheet, history)
             placed = placer.place(found.lines, history)
         history.unclear |= placer.unclear(placed, history, self._written())
         labels = {line.key: line.label for line in found.lines if line.key and line.label}
+        history.note_splits(saved, labels)
         history.follow_renames(labels, scope.classes)
         history.follow_left_out(history.labels, labels)
         history.labels = labels

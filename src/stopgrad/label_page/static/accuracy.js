@@ -1,0 +1,38 @@
+// What is known about the accuracy: of the table of classes, and of the classifier on new images.
+import { counted } from "./elements.js";
+import { store } from "./store.js";
+
+export const percent = (share) => String(Number((100 * share).toPrecision(10)));
+
+export const isReached = (check) => check?.at_least >= check?.goal - 1e-9;
+
+/** Says what the bound of the table rests on. */
+export function restsOn({ audited }) {
+  const sample = audited ? `It rests on ${counted(audited, "random image")}` : "It counts every image without a label as wrong";
+  return `This is about the table of all these images, with your corrections. ${sample}, and takes your answers as true.`;
+}
+
+/** The estimated number of images that checking still needs, roughly; 0 if it is not known. */
+export function imagesLeft({ to_check: checks, to_audit: draws }) {
+  return Number(((checks ?? 0) + (draws ?? 0)).toPrecision(2));
+}
+
+function ofTable() {
+  const { check } = store.state;
+  if (check?.is_pending) return { title: "This table", figure: "being computed", reason: "A class is newer than the audit, so the classifier is fitted again." };
+  if (!check?.text || !(check.audited || check.stage === "done" || isReached(check))) return undefined;
+  const isRising = check.stage !== "done" && !isReached(check);
+  return { title: "This table", figure: check.text, reason: restsOn(check), caveat: isRising && "The audit is not finished, so this bound is still low." };
+}
+
+/**
+ * Returns each statement that can be made, with its `title`, its `figure` and its `reason`. That the accuracy on new images is not known
+ * is said only if nothing else is: beside the table's, it would read as a contradiction.
+ */
+export function statements() {
+  const { headline, verdict, new_groups: groups } = store.summary ?? {}, table = ofTable();
+  if (store.state.fault) return [];
+  const reason = groups ? `${verdict} On new groups: ${groups.text}.` : verdict;
+  const others = headline ? { title: "New images like these", figure: `${headline} right`, reason } : !table && verdict && { title: "Accuracy", figure: "not known yet", reason };
+  return [table, others].filter(Boolean);
+}

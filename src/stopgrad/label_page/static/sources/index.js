@@ -1,0 +1,31 @@
+// All ways to fill the grid, each with its step and its address.
+import { pageAddress } from "../store.js";
+import { Chosen, Directed, Random, Unsure } from "./alone.js";
+import { Duplicates, Latest, MapPart, Poor } from "./browsing.js";
+import { Checking } from "./checking.js";
+import { Labelled, Likely, More, Predicted } from "./classes.js";
+import { Search } from "./search.js";
+
+/** Sources with the same path differ in a `flag` of the query. */
+export const SOURCES = [
+  ["label", "One by one", Chosen, "", "The images that teach most"],
+  ["label", "Many at once", Likely, "grid", "Images that seem to be of one class"],
+  ["label", "Map", MapPart, "map", "A part of the map"],
+  ["label", "Search", Search, "search", "Images like a picture of yours"],
+  ["label", "Find more", More, "more", "More images of a rare class"],
+  ["label", "Blank and blurred", Poor, "poor", "The images with the least contrast or sharpness"],
+  ["label", "Duplicates", Duplicates, "duplicates", "Groups of copies"],
+  ["label", "Random", Random, "", "Random images, which measure the accuracy on new ones", "random"],
+  ["label", "Unsure", Unsure, "", "The images that you were unsure about", "skipped"],
+  ["label", "Latest", Latest, "latest", "The images that you have answered last"],
+  ["check", "Likely errors and audit", Checking, "check", "The way to a stated accuracy"],
+  ["check", "Your labels", Labelled, "review", "The images that you have given a class"],
+  ["check", "Predictions", Predicted, "review", "The images that the classifier gives a class", "predicted"],
+  ["check", "Uncertain samples", Directed, "", "Random images of the samples with the widest intervals", "directed"],
+].map(([step, name, Kind, path, about, flag]) => ({ step, name, Kind, path, about, flag, href: pageAddress(path, flag ? { [flag]: true } : {}) }));
+
+/** Returns the entry of an address; the first one for any unknown address. */
+export function sourceAt(path, query) {
+  const here = SOURCES.filter((one) => one.path === path);
+  return here.findLast(({ flag }) => flag && query.has(flag)) ?? here[0] ?? SOURCES[0];
+}
