@@ -55,8 +55,10 @@ def markdown(paper: str, fill: Callable[[Part], str]) -> str:
         name, *settings = words.split() or [paper]
         if kind == "equations":
             return _typeset(_text("views", name))
-        values = VIEWS[name].query(**dict(one.split("=") for one in settings)) if kind == "live" else {}
-        return fill(Part(kind, name, dict(values), tuple(controls.split())))
+        if kind != "live":
+            return fill(Part(kind, name))
+        values = VIEWS[name].query(**dict(one.split("=") for one in settings))
+        return fill(Part(kind, name, values.model_dump(), tuple(controls.split())))
 
     return _PART.sub(part, _typeset(_text(paper)))
 
