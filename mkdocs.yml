@@ -88,6 +88,7 @@ nav:
   - Train:
       - tutorials/methods.ipynb
       - tutorials/collapse.ipynb
+      - tutorials/own_method.md
       - guides/pretrain.md
       - guides/own_method.md
       - guides/sweep.md

@@ -194,6 +194,21 @@ def test_edited_code_makes_new_trials_of_its_method_only(stopgrad, made_up, idea
     assert stopgrad("sweep", "--method", "byol", "--json").json["reused"] == 3  # the store needs no code
 
 
+def test_own_views_and_their_options_reach_the_workers(made_up):
+    def noisy(image, strength=0.1):
+        return image / 255 + strength * torch.randn(image.shape)
+
+    sg.sweep(method="byol", seeds=1, views=noisy, vary={"views.strength": [0.1, 0.2]}, quiet=True)
+    assert [trial.arguments["views"]["strength"] for trial in made_up] == [0.1, 0.2]
+    assert [part.code for part in pickle.loads(made_up[0].code)] == ["noisy"]
+
+
+def test_the_tutorial_shows_the_example():
+    root = Path(__file__).parents[2]
+    code = (root / "examples/own_method.py").read_text("utf-8").split('"""\n\n', 1)[1]
+    assert code in (root / "docs/tutorials/own_method.md").read_text("utf-8")
+
+
 def test_a_worker_gets_the_code_as_it_was_planned(made_up, idea):
     sg.sweep(method="idea.py:method", seeds=1, quiet=True)
     idea(7)

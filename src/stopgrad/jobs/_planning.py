@@ -47,6 +47,7 @@ class Resolver:
         method = str(changes.get("method"))
         parts = {key: changes[key] for key in OPTIONS if key in changes and is_own(method)}
         within = [
+            ("your views", self.given),
             ("the time limit", {"evaluation": {"raw": False}}),
             file,
             (YOU, changes),

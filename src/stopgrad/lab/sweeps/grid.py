@@ -5,6 +5,7 @@ import os
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache, reduce
+from itertools import starmap
 from pathlib import Path
 from typing import Any
 
@@ -21,6 +22,7 @@ from stopgrad.config.schema import AXES, OPTIONS, RunSettings
 from stopgrad.data.finding.data_names import folder_of, path_of, with_path
 from stopgrad.data.sources import Survey, survey
 from stopgrad.errors import UsageError
+from stopgrad.jobs.own_inputs import with_own_inputs
 from stopgrad.lab.ledger.own_code import packed
 from stopgrad.lab.ledger.runner import Job
 from stopgrad.lab.ledger.schema import Trial
@@ -97,8 +99,10 @@ class Grid:
         imported = {name: with_own_code({"method": method}) for name, method in methods.items()}
 
         def settings_of(method: str, values: Mapping[str, Any], without: Collection[str]) -> RunSettings:
-            own = merge(imported[method], with_own_code(_with(changes, values, without)))
-            return resolve(_with_one_recipe(given_settings(own, config, None)))
+            by_depth = sorted(values, key=lambda path: path.count("."))  # a part comes before its options
+            layers = [_without(changes, without), *(nested(path, values[path]) for path in by_depth)]
+            own = reduce(merge, map(with_own_code, layers), imported[method])
+            return resolve(_with_one_recipe(with_own_inputs(given_settings(own, config, None))))
 
         lacking = _lacking(list(methods), changes, axes, settings_of)
         files, surveyed = Files(), cache(survey)
@@ -183,17 +187,11 @@ def _lacking(
     return lambda method, values: known - of_variant(method, values)
 
 
-def _with(
-    changes: Mapping[str, Any], values: Mapping[str, Any], without: Collection[str] = ()
-) -> dict[str, Any]:
-    """Return settings with more values by their paths, and without some paths."""
-
-    def kept(settings: Mapping[str, Any], above: str) -> dict[str, Any]:
-        own = {key: value for key, value in settings.items() if above + key not in without}
-        inner = {k: kept(v, f"{above}{k}.") for k, v in own.items() if isinstance(v, Mapping) and v}
-        return {key: inner.get(key, value) for key, value in own.items() if inner.get(key) != {}}
-
-    return reduce(merge, (nested(path, value) for path, value in values.items()), kept(changes, ""))
+def _without(settings: Mapping[str, Any], paths: Collection[str], above: str = "") -> dict[str, Any]:
+    """Return settings without some paths, and without the groups that this leaves empty."""
+    own = {key: value for key, value in settings.items() if above + key not in paths}
+    inner = {k: _without(v, paths, f"{above}{k}.") for k, v in own.items() if isinstance(v, Mapping) and v}
+    return {key: inner.get(key, value) for key, value in own.items() if inner.get(key) != {}}
 
 
 def _check_start(settings: RunSettings, images: int, name: str) -> None:
@@ -211,7 +209,7 @@ def _trial(settings: RunSettings, files: Files) -> Trial:
     folder = {} if folder_of(settings.data) is None else {"data.name": "folder"}  # `images` tell which
     return Trial(
         "training",
-        _with(settings.model_dump(mode="json"), {**places, "seed": 1}),
+        reduce(merge, starmap(nested, places.items()), {**settings.model_dump(mode="json"), "seed": 1}),
         images=files.images(settings.data),
         files={**folder, **{path: files.digest(place) for path, place in places.items()}},
         code=packed([*settings.own_parts.values(), *views]),
