@@ -186,7 +186,7 @@ def idea(tmp_path, monkeypatch):
 
 def test_edited_code_makes_new_trials_of_its_method_only(stopgrad, made_up, idea):
     command = partial(stopgrad, "sweep", "--method", "idea.py:method", "byol", "directpred", "--json")
-    first = command("--seeds", 3, "--vary", "predictor.gain=2.0,5.0").json
+    first = command("--seeds", 3, "--vary", "predictor.gain=2,5").json
     assert [row["values"].get("predictor.gain") for row in first["rows"]] == [2, 5, None, None, None]
     assert (first["ran"], command().json["ran"]) == (12, 0)
     idea(7)

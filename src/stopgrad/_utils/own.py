@@ -273,7 +273,8 @@ def _like(name: str, value: Any, default: Any) -> Any:
     sort, wanted = (sorts.get(list if isinstance(x, tuple) else type(x)) for x in (value, default))
     if not _is_plain(value) or (None not in (value, wanted) and sort != wanted) or value != value:
         raise ValueError(f"{name} must be {wanted or 'a number, a text or a list'}, got {value!r:.40}")
-    return type(default)(value) if sort == "a list" == wanted else value
+    is_converted = sort == "a list" == wanted or (type(value), type(default)) == (int, float)
+    return type(default)(value) if is_converted else value
 
 
 def _no_such_option(code: object, name: str, options: Collection[str], passed: object) -> str:
