@@ -8,10 +8,12 @@ import torch
 from PIL import Image, ImageFilter
 from torch.utils.data import Dataset, Subset, TensorDataset
 from torchvision import transforms as v1
+from torchvision.datasets import FakeData
 from torchvision.transforms import v2
 
 from stopgrad.data.batches import CalledBatches
 from stopgrad.data.drawings import drawings
+from stopgrad.data.in_memory.normalised import stated_by
 from stopgrad.data.in_memory.samples import Samples
 from stopgrad.data.in_memory.yielded import Yielded
 from stopgrad.data.own_views import CalledViews, OwnViews, PerView
@@ -24,6 +26,7 @@ IMAGES = (PIXELS // 2 + torch.arange(64, dtype=torch.uint8).view(8, 8)).contiguo
 PART = ArrayPart(IMAGES, None, list(map(str, range(12))))
 NORMALISE = ((0.4, 0.5, 0.6), (0.2, 0.1, 0.3))
 TO_TENSOR = [v2.ToImage(), v2.ToDtype(torch.float32, scale=True)]
+NORMALISED = v1.Compose([v1.ToTensor(), v1.Normalize(*NORMALISE)])
 
 
 def tried(code, part=PART, size=8):
@@ -40,6 +43,7 @@ def noisy(x):
         (v2.Compose([*TO_TENSOR, v2.Normalize(*NORMALISE)]), "picture"),
         (v1.Compose([v1.ToTensor(), v1.Normalize(*NORMALISE)]), "picture"),
         (torch.nn.Sequential(v2.Identity(), v2.Normalize(*NORMALISE)), "tensor"),
+        (lambda picture: [NORMALISED(picture), NORMALISED(picture)], "picture"),
         (v2.PILToTensor(), "picture"),
         (v2.RandomHorizontalFlip(p=0), "tensor"),
         (lambda x: x.mul_(1), "tensor"),
@@ -202,3 +206,9 @@ def test_samples_of_any_shape_are_drawn(shape):
     assert drawn.shape == (2, 1, 3, 16, 16)
     assert 0 <= drawn.min() <= drawn.max() <= 1
     assert shape == (1,) or not torch.equal(*drawn)
+
+
+def test_a_data_set_of_torchvision_keeps_no_normalisation_without_its_transform():
+    given = FakeData(4, (3, 8, 8), transform=PerView((NORMALISED, NORMALISED)))
+    assert stated_by(given)
+    assert not stated_by(own_inputs(given, None, has_module=False).data)

@@ -122,6 +122,23 @@ def test_all_methods_get_one_recipe_without_a_teacher(made_up, photos):
     }
 
 
+def test_a_part_that_the_recipe_changes_for_one_method_is_named(made_up, photos):
+    assert "In this recipe, isoloss has target.kind=same." in on(photos, "isoloss", "byol")["notes"]
+
+
+def test_own_views_have_the_settings_that_pretrain_gives_them(made_up, photos):
+    on(photos, views=[lambda x: x[:, :12, :12]] * 3)
+    run = resolve(made_up[0].arguments)
+    assert (run.view_size, run.view_count, run.data.image_size) == (12, 3, None)
+
+
+def test_built_modules_with_other_weights_are_other_trials(made_up):
+    methods = [sg.Method(predictor=torch.nn.PReLU(init=slope)) for slope in (0.1, 0.2)]
+    sg.sweep(method=methods, seeds=1, quiet=True)
+    slopes = [resolve(trial.arguments).predictor.passed.weight.item() for trial in made_up]
+    assert slopes == pytest.approx([0.1, 0.2])
+
+
 def test_defaults_that_differ_between_lines_are_named(made_up):
     result = sg.sweep(method=["byol", "wmse"], seeds=1, quiet=True)
     assert "The lines also differ in their defaults of projector.out." in result["notes"]

@@ -1,8 +1,11 @@
 """A user's predictor, distance, term or target in a `Method`: what it gets, and what is refused."""
 
 import copy
+import io
+from collections import defaultdict
 from functools import partial
 
+import numpy as np
 import pytest
 import torch
 from pydantic import ValidationError
@@ -12,6 +15,7 @@ import stopgrad as sg
 from stopgrad.errors import UsageError
 from stopgrad.methods.catalog import CATALOG
 from stopgrad.methods.distances import DISTANCES, Distance
+from stopgrad.methods.own import attributes_of, restore_attributes
 from stopgrad.methods.predictors import Linear
 from stopgrad.networks.encoders import Encoder, EncoderSettings
 from stopgrad.networks.heads import ProjectorSettings
@@ -63,6 +67,13 @@ def cosine(a, b):
     return -nn.functional.cosine_similarity(a, b)
 
 
+class Opposed(nn.CosineSimilarity):
+    """Its ``dim`` is an axis, as in lightly's loss."""
+
+    def forward(self, a, b):
+        return -super().forward(a, b)
+
+
 def spread(z, floor=1.0):
     return sum((floor - view.std(dim=0)).relu().mean() for view in z)
 
@@ -79,6 +90,7 @@ def spread(z, floor=1.0):
             {"predictor": {"kind": "spectral", "timing": "before-view"}},
         ),
         ({"distance": cosine}, {}),
+        ({"distance": Opposed}, {}),
         ({"distance": cosine, "view_count": 2, "view_passes": "joint"}, {"view_passes": "joint"}),
         ({"target": Slow}, {"target": {"kind": "ema", "tau": 0.5}}),
         ({"target": lambda z: z}, {"target": "same"}),
@@ -191,3 +203,74 @@ def test_the_equation_names_the_parts_and_no_theory_is_claimed():
 def test_every_distance_of_the_catalogue_is_found_by_its_file():
     used = [getattr(entry.method, "distance", None) for entry in CATALOG.values()]
     assert {one.kind: type(one) for one in used if isinstance(one, Distance)} == DISTANCES
+
+
+class Listed(nn.Module):
+    def __init__(self, dim):
+        super().__init__()
+        self.layers = [nn.Linear(dim, dim)]
+
+    def forward(self, z):
+        return self.layers[0](z)
+
+
+class Late(nn.Module):
+    def forward(self, z):
+        self.layer = nn.Linear(4, 4)
+        return self.layer(z)
+
+
+def test_weights_that_would_never_be_trained_are_refused():
+    layer = nn.Linear(4, 4)
+    for part in (Listed, Late, layer.forward, lambda z: layer(z).relu()):
+        with pytest.raises(UsageError, match="uses weights that would never be trained"):
+            trained(sg.Method(predictor=part))
+    method = sg.Method(terms=[lambda p: layer(p[0]).mean()])
+    with pytest.raises(UsageError, match="never be trained"):
+        trained(method)
+    layer.requires_grad_(False)
+    trained(method)
+
+
+class Mean:
+    """A part that is no module."""
+
+    def __init__(self):
+        self.value, self.steps = np.zeros(4, np.float32), defaultdict(int)
+
+    def __call__(self, z):
+        return z - torch.from_numpy(self.value) / (1 + self.steps["all"])
+
+    def after_step(self, z):
+        self.value, self.steps["all"] = self.value + z[0].mean(0).detach().numpy(), self.steps["all"] + 1
+
+
+class Remembers(nn.Module):
+    def __init__(self, dim):
+        super().__init__()
+        self.register_buffer("queue", torch.zeros(1, dim))
+        self.register_buffer("last", None)
+        self.register_buffer("bank", torch.zeros(0), persistent=False)
+        self.mean, self.generator = Mean(), torch.Generator()
+
+    def forward(self, z):
+        z = z + self.queue.mean(0) + self.bank.sum() + (0 if self.last is None else self.last)
+        return self.mean(z) + torch.rand(4, generator=self.generator)
+
+    def after_step(self, z):
+        self.queue, self.last, self.bank = torch.cat([self.queue, z[0]]), z[0][0].clone(), z[1][0].clone()
+        self.mean.after_step(z)
+
+
+@pytest.mark.parametrize("part", [Remembers, Mean, Mean()])
+def test_a_checkpoint_has_all_state_of_a_part(part):
+    method, views, file = sg.Method(predictor=part), torch.randn(2, 16, 6).unbind(), io.BytesIO()
+    learner, again = learner_of(method), learner_of(method)
+    first = again(views).loss
+    learner.after_step(learner(views), 0.5)
+    assert part is Remembers or again(views).loss == first  # as when the speed is measured
+    torch.save((learner.state_dict(), attributes_of(learner)), file)
+    weights, attributes = torch.load(io.BytesIO(file.getvalue()), weights_only=True)
+    again.load_state_dict(weights)
+    restore_attributes(again, attributes, torch.device("cpu"))
+    assert again(views).loss == learner(views).loss != first

@@ -31,12 +31,12 @@ class Counts(sg.Callback):
     """Also runs the networks and draws random numbers, as one that measures something might."""
 
     def __init__(self):
-        self.images = 0
+        self.images = np.int64(0)
 
     def on_step_end(self, trainer, nodes):
         self.images += len(nodes.z[0])
         trainer.learner.encoder(torch.randn(4, 1, 16, 16))
-        trainer.log(images=self.images, length=nodes.z[0].norm(dim=1).mean())
+        trainer.log(drawn=torch.rand(()), images=self.images, length=nodes.z[0].norm(dim=1).mean())
 
     def state_dict(self):
         return {"images": self.images}
@@ -72,6 +72,9 @@ def test_a_callback_that_measures_changes_nothing_and_resumes_with_its_state(tra
             torch.testing.assert_close(saved[0][entry], other[entry], rtol=0, atol=0)
     for folder in (whole, cut):
         assert [row["own"]["images"] for row in Run(folder).steps] == [72, 144]
+    drawn = [[row["own"]["drawn"] for row in Run(folder).steps] for folder in (whole, cut)]
+    assert drawn[0] == drawn[1]
+    assert len(set(drawn[0])) == 2
 
 
 @pytest.mark.parametrize(("hook", "steps"), [("on_step_end", 2), ("on_epoch_end", 3)])
@@ -91,7 +94,7 @@ def test_a_callback_ends_the_training(hook, steps, train, tmp_path):
             sg.Callback,
             "Mine.on_steps_end is never called, did you mean 'on_step_end'",
         ),
-        ({"state_dict": lambda _: {"best": np.float32(1)}}, sg.Callback, "only numbers, texts and tensors"),
+        ({"state_dict": lambda _: {"best": object()}}, sg.Callback, "only numbers, texts and tensors"),
     ],
 )
 def test_a_callback_that_would_not_work_is_refused_before_the_training(members, base, says):

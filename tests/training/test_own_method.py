@@ -21,9 +21,13 @@ from stopgrad.errors import UsageError
 from stopgrad.methods.catalog import CATALOG
 from stopgrad.methods.predictors import Spectral
 from stopgrad.runs.loading import load_run
+from stopgrad.runs.processes import launch
 from stopgrad.stored.run import Run, RunFolder
 from stopgrad.training import rescue
+from stopgrad.training.first_batch import check_first_batch
 from stopgrad.training.given import given_settings
+from stopgrad.training.pretrain import complete, run
+from stopgrad.training.session import Session
 
 from .conftest import BRIEF, TINY
 
@@ -89,8 +93,6 @@ def test_a_killed_run_with_all_parts_of_its_own_ends_with_the_same_bits(
 
 
 def test_two_threads_train_own_parts_as_one_does(tmp_path, brief, unmeasured, monkeypatch):
-    from stopgrad.training.pretrain import run
-
     settings, weights = brief(**with_own_code({"method": METHOD.but(target="same")})), []
     for threads in (True, False):
         monkeypatch.setattr("stopgrad.training.setup.runs_side_by_side", lambda *_, on=threads: on)
@@ -207,3 +209,20 @@ def test_a_rescue_never_replaces_an_own_part(tiny, monkeypatch):
     found = SimpleNamespace(fixes=(PREDICTOR,))
     assert rescue.first_fix(found, tiny(method="byol")) is not None
     assert rescue.first_fix(found, tiny(**with_own_code({"method": METHOD}))) is None
+
+
+def test_a_built_module_with_other_first_weights_resumes_its_run(tiny, tmp_path):
+    first, again = (with_own_code({"method": sg.Method(predictor=nn.Linear(4, 4))}) for _ in range(2))
+    (tmp_path / "config.yaml").write_text(tiny(**first).to_yaml())
+    assert tiny(**first).predictor != tiny(**again).predictor
+    assert given_settings(again, None, tmp_path)["predictor"]["sha256"] == first["predictor"]["sha256"]
+
+
+def remembered(indices, z):
+    return z[indices.argsort()]
+
+
+@pytest.mark.parametrize("parts", [{"terms": [lambda z: z[0].std()]}, {"target": remembered}])
+def test_the_preflight_finds_no_fault_in_what_parts_may_do(parts, brief):
+    settings = complete(brief(**with_own_code({"method": sg.Method(**parts)})))
+    check_first_batch(Session.open(settings, launch(settings)))

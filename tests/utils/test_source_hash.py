@@ -1,5 +1,6 @@
 """The hash of a user's code changes with what the code computes, and with nothing else in its file."""
 
+import importlib
 import sys
 from functools import partial
 
@@ -8,10 +9,12 @@ from torch import nn
 from torchvision.transforms import v2
 
 from stopgrad._utils.own import imported
-from stopgrad._utils.source_hash import source_hash
+from stopgrad._utils.source_hash import of_code, source_hash
 
 IDEA = '''
 import argparse
+import functools
+import http
 
 import torch
 from torch import nn
@@ -19,15 +22,37 @@ from torch import nn
 import own_helpers
 
 GAIN, UNUSED, TABLE, SEEN = 2.0, 1, {"power": 2}, []
-args = argparse.Namespace(shift=0.5, resume=False)
+args = argparse.Namespace(shift=0.5, resume=False, turn=7)
+DRAWN, BETA = torch.randn(3), torch.distributions.Beta(0.7, 0.7)
+CODE = http.HTTPStatus.OK
+
+
+class Slots:
+    __slots__ = ("size",)
+
+    def __init__(self, size):
+        self.size = size
+
+
+SLOTS = Slots(11)
+
+
+def turned(z, given):
+    from own_late import late
+
+    return late(z * given.turn + DRAWN + BETA.sample() + CODE + SLOTS.size)
 
 
 def scaled(z):
-    return GAIN * z + args.shift
+    return turned(GAIN * z + args.shift, args)
 
 
 class Base(nn.Module):
     floor = 0.25
+
+    @functools.cached_property
+    def once(self):
+        return 13
 
     @staticmethod
     def power():
@@ -50,6 +75,7 @@ class Idea(Base):
         return own_helpers.soft(scaled(z)) ** self.power()  # a comment
 '''
 HELPERS = "def soft(z):\n    return z.tanh()\n\n\ndef other(z):\n    return z.exp()\n"
+LATE = "def late(z):\n    return z.cos()\n"
 
 
 @pytest.fixture
@@ -58,13 +84,17 @@ def hash_of(tmp_path, monkeypatch):
     monkeypatch.setattr(sys, "dont_write_bytecode", True)
 
     def compute(old="", new=""):
-        assert not old or (IDEA + HELPERS).count(old) == 1
+        assert not old or (IDEA + HELPERS + LATE).count(old) == 1
+        sys.modules.pop("own_late", None)
+        (tmp_path / "own_late.py").write_text(LATE.replace(old, new))
+        importlib.invalidate_caches()
         sys.modules.pop("own_helpers", None)
         (tmp_path / "idea.py").write_text(IDEA.replace(old, new))
         (tmp_path / "own_helpers.py").write_text(HELPERS.replace(old, new))
         return source_hash(imported(f"{tmp_path}/idea.py:Idea", "predictor"))
 
     yield compute
+    sys.modules.pop("own_late", None)
     sys.modules.pop("own_helpers", None)
 
 
@@ -81,6 +111,12 @@ def hash_of(tmp_path, monkeypatch):
         ("shift=0.5", "shift=0.6"),
         (".mean()", ".sum()"),
         ("tanh", "sinh"),
+        ("z.cos", "z.acos"),
+        ("turn=7", "turn=8"),
+        ("0.7, 0.7", "0.7, 0.8"),
+        (".OK", ".GONE"),
+        ("Slots(11)", "Slots(12)"),
+        ("return 13", "return 14"),
     ],
 )
 def test_it_changes_with_anything_that_the_code_uses(old, new, hash_of):
@@ -113,7 +149,7 @@ def test_it_is_of_the_code_that_runs_if_the_file_has_changed_since(tmp_path):
     assert source_hash(old) != source_hash(imported(f"{file}:term", "terms"))
 
 
-def test_objects_and_closures_count_by_their_values_but_not_by_their_weights():
+def test_objects_and_closures_count_by_their_values_and_weights_count_apart():
     def times(factor):
         return lambda z: factor * z
 
@@ -129,4 +165,7 @@ def test_objects_and_closures_count_by_their_values_but_not_by_their_weights():
         (network, 0.1, 0.2),
         (partial(partial, times), 1, 2),
     ]:
-        assert source_hash(make(one)) == source_hash(make(one)) != source_hash(make(other))
+        first, again, changed = (of_code(source_hash(make(value))) for value in (one, one, other))
+        assert first == again != changed
+    built = network(0.1)
+    assert source_hash(built) == source_hash(built) != source_hash(network(0.1))

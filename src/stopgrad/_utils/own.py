@@ -14,9 +14,11 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
-from types import ModuleType
+from types import FunctionType, MethodType, ModuleType
 from typing import Any, ClassVar, Literal, Self
 
+import numpy as np
+import torch
 from pydantic import (
     ConfigDict,
     Field,
@@ -28,6 +30,7 @@ from pydantic import (
 )
 from torch import nn
 
+from stopgrad._utils.caller import generators_kept
 from stopgrad._utils.devices import is_out_of_memory
 from stopgrad._utils.frozen import Frozen, refuse_subclasses
 from stopgrad._utils.own_names import OWN
@@ -48,7 +51,10 @@ class Own(Frozen):
     code: str
     """Name of your class or function. It is recorded, and never imported."""
     sha256: str
-    """Start of a hash of its source, and of your functions and constants that it uses."""
+    """Start of a hash of its source, and of your functions and constants that it uses.
+
+    After a hyphen follows one of the weights of any module that is built already.
+    """
     passed: Any = Field(None, exclude=True, repr=False)
 
     role: ClassVar[str]
@@ -59,6 +65,8 @@ class Own(Frozen):
     """The same for a function, or for a module's ``forward``."""
     positional: ClassVar[int] = 0
     """Number of arguments of a call that come before those, under any names."""
+    is_copied: ClassVar[bool] = True
+    """Whether each use gets its own copy of an object. That of a module it always gets."""
 
     @classmethod
     def of(cls, code: Callable[..., Any]) -> dict[str, Any]:
@@ -149,7 +157,7 @@ class Own(Frozen):
         return self
 
     def made(self, **offered: Any) -> Callable[..., Any]:
-        """Return what is called in a step: a new object of a class, a copy of a module, or the function.
+        """Return what is called in a step: a new object of a class, a copy of an object, or the function.
 
         Raises:
             UsageError: if the code has not been passed to this process, or if it fails.
@@ -159,9 +167,15 @@ class Own(Frozen):
             raise UsageError(f"{self.role}: {self.code} is your own code, which no file holds; give it again")
         with self.blamed():
             if _is_class(code):
-                made: Callable[..., Any] = code(**asked_for(code, offered), **self._arguments_for(code))
+                # as in nn.CosineSimilarity(dim=1), which means an axis
+                axes = {
+                    one.name for one in _arguments(code) if one.name == "dim" and one.default in (-1, 0, 1)
+                }
+                asked = asked_for(code, {name: one for name, one in offered.items() if name not in axes})
+                made: Callable[..., Any] = code(**asked, **self._arguments_for(code))
                 return made
-            return copy.deepcopy(code) if isinstance(code, nn.Module) else code
+            is_object = self.is_copied and not isinstance(code, FunctionType | MethodType | partial)
+            return copy.deepcopy(code) if is_object or isinstance(code, nn.Module) else code
 
     def caller(self, made: Callable[..., Any]) -> tuple[frozenset[str], dict[str, Any]]:
         """Return which of `called_with` a call of what was `made` asks for, and the options that it gets."""
@@ -185,6 +199,11 @@ class Own(Frozen):
             if is_out_of_memory(error):
                 raise
             raise UsageError(f"{self.role}: {self.code} failed{_where(error)}") from error
+
+
+def stand_in(passed: str, stored: str) -> None:
+    """Let settings with the ``stored`` hash find the code that was ``passed``, which has other weights."""
+    _PASSED[stored] = _PASSED[passed]
 
 
 def is_code(value: object) -> bool:
@@ -212,7 +231,10 @@ def imported(reference: str, setting: str) -> Any:
     if place.endswith(".py") and not file.is_file():
         raise UsageError(f"{setting} {reference}: no such file")
     try:
-        names = vars(_run(file.resolve()) if place.endswith(".py") else importlib.import_module(place))
+        with generators_kept():  # what it draws, such as first weights, is the same in every command
+            torch.default_generator.manual_seed(0)
+            np.random.seed(0)  # noqa: NPY002
+            names = vars(_run(file.resolve()) if place.endswith(".py") else importlib.import_module(place))
     except Exception as error:
         raise UsageError(f"{setting} {reference}: failed{_where(error)}") from error
     if name not in names:

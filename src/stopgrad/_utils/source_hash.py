@@ -8,17 +8,24 @@ libraries only the names count.
 import ast
 import dis
 import hashlib
+import importlib
+import importlib.util
 import linecache
 import re
 import sys
+from argparse import Namespace
 from collections.abc import Collection, Iterator, Mapping
-from functools import partial
+from contextlib import suppress
+from enum import Enum
+from functools import cached_property, partial
 from itertools import pairwise
-from types import CodeType, FunctionType, MethodType, ModuleType
+from types import CodeType, FunctionType, MethodType, ModuleType, SimpleNamespace
 from typing import Any
 
 import numpy as np
 from torch import Tensor, nn
+from torch.distributions import Distribution
+from torch.nn.parameter import is_lazy
 
 LIBRARIES = {"stopgrad", "torch", "torchvision", "numpy", "PIL", *sys.stdlib_module_names}
 """Packages that are never the user's, also if a part comes straight from one."""
@@ -29,11 +36,32 @@ GROWING = {"append", "extend", "add", "update", "clear"}
 def source_hash(code: object, *more: object) -> str:
     """Return the first 16 digits of a SHA-256 of ``code``, and of any ``more``.
 
-    >>> source_hash(lambda z: 2 * z) == source_hash(lambda z: 2 * z) != source_hash(lambda z: 3 * z)
+    If it has modules with weights, a hash of their values follows after a hyphen.
+
+    >>> source_hash(nn.Dropout(0.1)) == source_hash(nn.Dropout(0.1)) != source_hash(nn.Dropout(0.2))
     True
     """
     package = str(getattr(code.func if isinstance(code, partial) else code, "__module__", ""))
-    text = "".join(map(_Reader(package.partition(".")[0]).text, (code, *more)))
+    reader = _Reader(package.partition(".")[0])
+    text = "".join(map(reader.text, (code, *more))) + reader.of_namespaces()
+    return _digest(text) + (f"-{_digest(reader.text(reader.weights))[:8]}" if reader.weights else "")
+
+
+def of_code(sha256: str) -> str:
+    """Return a `source_hash` without that of the weights."""
+    return sha256.partition("-")[0]
+
+
+def is_installed(kind: type) -> bool:
+    """Whether a class comes from an installed package."""
+    return _is_in_packages(getattr(sys.modules.get(kind.__module__), "__file__", None))
+
+
+def _is_in_packages(file: object) -> bool:
+    return re.search(r"(site|dist)-packages", str(file)) is not None
+
+
+def _digest(text: str) -> str:
     return hashlib.sha256(text.encode()).hexdigest()[:16]
 
 
@@ -44,9 +72,16 @@ class _Reader:
         self._package = package
         self._open: set[int] = set()
         self._read: set[object] = set()
+        self._names: set[str] = set()
+        self._namespaces: list[object] = []
+        self.weights: list[Tensor] = []
+
+    def of_namespaces(self) -> str:
+        """Describe those of a script's arguments that any of the code names, once all of it has been read."""
+        return "".join(self._attributes(space, self._names) for space in self._namespaces)
 
     def text(self, value: Any, names: Collection[str] | None = None) -> str:
-        """Describe a value. Of a module or a namespace, only the attributes with these ``names`` count."""
+        """Describe a value. Of a Python module, only the attributes with these ``names`` count."""
         if value is None or isinstance(value, str | bytes | int | float | complex):
             return repr(value)
         if id(value) in self._open:  # it contains itself
@@ -58,7 +93,9 @@ class _Reader:
             self._open.remove(id(value))
 
     def _pieces(self, value: Any, names: Collection[str] | None) -> Iterator[str]:
-        if isinstance(value, Tensor | np.ndarray):
+        if isinstance(value, np.ndarray) and value.dtype.hasobject:  # its bytes are addresses
+            yield self.text(value.tolist())
+        elif isinstance(value, Tensor | np.ndarray):
             numbers = value.detach().cpu().double().numpy() if isinstance(value, Tensor) else value
             yield f"{numbers.shape} {hashlib.sha256(numbers.tobytes()).hexdigest()}"
         elif isinstance(value, Mapping):
@@ -71,8 +108,14 @@ class _Reader:
             yield self.text((value.func, value.args, value.keywords))
         elif isinstance(value, MethodType):
             yield self.text((value.__func__, value.__self__))
-        elif isinstance(value, property):
-            yield self.text(value.fget)
+        elif isinstance(value, property | cached_property):
+            yield self.text(value.fget if isinstance(value, property) else value.func)
+        elif isinstance(value, Enum):
+            yield self.text((value.name, value.value))
+        elif isinstance(value, Distribution):
+            yield self.text((type(value), {name: getattr(value, name) for name in value.arg_constraints}))
+        elif isinstance(value, Namespace | SimpleNamespace):
+            self._namespaces += [] if any(value is known for known in self._namespaces) else [value]
         elif isinstance(value, FunctionType | type) and self._is_users(value):
             if value not in self._read:
                 self._read.add(value)
@@ -93,6 +136,7 @@ class _Reader:
         yield self.text((function.__defaults__, function.__kwdefaults__))
         steps = [step for inner in _codes(code) for step in dis.get_instructions(inner)]
         names = {name for inner in _codes(code) for name in inner.co_names}
+        self._names |= names | {step.argval for step in steps if isinstance(step.argval, str)}
         # what the function itself changes, such as a counter, is not its code
         changed = {step.argval for step in steps if step.opname in ("STORE_GLOBAL", "STORE_DEREF")}
         grown = {one.argval for one, then in pairwise(steps) if _is_name(one) and _grows(then)}
@@ -100,25 +144,42 @@ class _Reader:
         known = {name: cell.cell_contents for name, cell in cells if "empty" not in repr(cell)}
         used = {step.argval for step in steps if step.opname == "LOAD_GLOBAL"} & function.__globals__.keys()
         known |= {name: function.__globals__[name] for name in used}
+        known |= {f"import {module.__name__}": module for module in self._imported_in(function, steps)}
         for name in sorted(known.keys() - changed):
             if not (name in grown and isinstance(known[name], list | set | dict)):
                 yield f"{name} = {self.text(known[name], names)}"
 
+    def _imported_in(self, function: FunctionType, steps: list[dis.Instruction]) -> Iterator[ModuleType]:
+        """Yield the user's modules that a function imports only when it runs."""
+        for at, step in enumerate(steps):
+            if step.opname == "IMPORT_NAME":
+                level = next(one.argval for one in steps[at - 2 :: -1] if isinstance(one.argval, int))
+                with suppress(ImportError, ValueError):  # the function will say so, or does without
+                    name = importlib.util.resolve_name(
+                        "." * level + step.argval, function.__globals__.get("__package__")
+                    )
+                    spec = importlib.util.find_spec(name.partition(".")[0])
+                    if spec is not None and self._is_users_file(spec.name, spec.origin):
+                        yield importlib.import_module(name)
+
     def _of_class(self, kind: type) -> Iterator[str]:
         yield self.text(kind.__bases__)
         for name, member in sorted(vars(kind).items()):
-            if isinstance(member, FunctionType) or not name.startswith(("__", "_abc_")):
+            if isinstance(member, FunctionType) or not name.startswith(("__", "_abc_", "_backward_cls")):
                 yield f"{name} = {self.text(member)}"
 
     def _of_object(self, value: object, names: Collection[str] | None) -> Iterator[str]:
         yield self.text(type(value))
         if isinstance(value, nn.Module):  # its weights are in the checkpoint
             tensors = (*value.named_parameters(recurse=False), *value.named_buffers(recurse=False))
-            yield self.text([(name, tuple(tensor.shape)) for name, tensor in tensors])
+            built = {name: tensor for name, tensor in tensors if not is_lazy(tensor)}
+            self.weights += built.values()
+            yield self.text([(name, tuple(tensor.shape)) for name, tensor in built.items()])
             yield self.text(list(value.named_children()))
             yield self._attributes(value, vars(value).keys() - OF_EVERY_MODULE)
         elif not hasattr(value, "__dict__"):
-            yield re.sub(r"0x\w+", "", repr(value))
+            is_own = self._is_users(type(value))  # with slots
+            yield self.text(object.__getstate__(value)) if is_own else re.sub(r"0x\w+", "", repr(value))
         elif callable(value) or self._is_users(type(value)):
             yield self._attributes(value, vars(value))
         else:
@@ -136,9 +197,11 @@ class _Reader:
         else:
             module = code if isinstance(code, ModuleType) else sys.modules.get(code.__module__)
             space = {} if module is None else vars(module)
-        package = str(space.get("__name__")).partition(".")[0]
-        is_installed = re.search(r"(site|dist)-packages", str(space.get("__file__"))) is not None
-        return package not in LIBRARIES and (package == self._package or not is_installed)
+        return self._is_users_file(space.get("__name__"), space.get("__file__"))
+
+    def _is_users_file(self, module: object, file: object) -> bool:
+        package = str(module).partition(".")[0]
+        return package not in LIBRARIES and (package == self._package or not _is_in_packages(file))
 
 
 def _is_name(step: dis.Instruction) -> bool:

@@ -10,12 +10,13 @@ from typing import Any
 from pydantic import ValidationError
 
 from stopgrad._utils.frozen import Frozen, named, refuse_subclasses
-from stopgrad._utils.own import Own, imported, is_code
+from stopgrad._utils.own import Own, imported, is_code, stand_in
 from stopgrad._utils.own_names import OWN, is_reference, own_parts
+from stopgrad._utils.source_hash import of_code
 from stopgrad.config.messages import describe, shortened
-from stopgrad.config.parse import merge
+from stopgrad.config.parse import merge, nested
 from stopgrad.config.schema import OPTIONS
-from stopgrad.data.own_views import OwnViews
+from stopgrad.data.own_views import OwnViews, PerView
 from stopgrad.errors import UsageError
 from stopgrad.methods.catalog import CATALOG
 from stopgrad.methods.distances import OwnDistance
@@ -44,7 +45,7 @@ def with_own_code(changes: Mapping[str, Any]) -> dict[str, Any]:
     """
     plain = dict(changes)
     for name in OPEN.keys() & plain.keys():
-        plain[name] = _part(OPEN[name], plain[name], name)
+        plain[name] = _part(OPEN[name], PerView.of(plain[name]) if name == "views" else plain[name], name)
     if plain.get("terms") is not None:
         plain["terms"] = _terms(plain["terms"])
     method = plain.get("method")
@@ -66,11 +67,24 @@ def check_passed(settings: Mapping[str, Any], changes: Mapping[str, Any], source
             is_in_file = is_reference(method) and path != "views"
             how = f"add --method {method}" if is_in_file else "give it again"
             raise UsageError(f"{what}, and no file of a run holds code; {how}")
-        if passed[path].get("sha256") != part.get("sha256"):
+        if of_code(str(passed[path].get("sha256"))) != of_code(str(part.get("sha256"))):
             raise UsageError(
                 f"{what}, whose code has changed ({part.get('sha256')} then, {passed[path].get('sha256')} "
                 "now); undo the change, or start a new run"
             )
+
+
+def with_hashes_of(stored: Mapping[str, Any], given: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the settings that have passed `check_passed`, with the hashes of the run that they resume.
+
+    A module that is built anew has other first weights. The checkpoint replaces them.
+    """
+    passed, same = own_parts(given), dict(given)
+    for path, part in own_parts(stored).items():
+        if passed[path]["sha256"] != part["sha256"]:
+            stand_in(passed[path]["sha256"], part["sha256"])
+            same = merge(same, nested(f"{path}.sha256", part["sha256"]))
+    return same
 
 
 def own_views(settings: Mapping[str, Any]) -> OwnViews:

@@ -18,9 +18,9 @@ from torch import Tensor
 from torch.nn.functional import adaptive_avg_pool2d, interpolate
 
 from stopgrad._utils.caller import generators_kept, seed_generators
-from stopgrad._utils.own import Own
+from stopgrad._utils.own import Own, is_code
 from stopgrad._utils.source_hash import source_hash
-from stopgrad.data.in_memory.normalised import Normalisation, stated_by
+from stopgrad.data.in_memory.normalised import Normalisation, applied_by, stated_by
 from stopgrad.data.in_memory.samples import as_sample
 from stopgrad.data.in_memory.yielded import Yielded, is_input, is_picture, views_in
 from stopgrad.data.parts import Part, SamplePart
@@ -39,6 +39,7 @@ class OwnViews(Own):
 
     role: ClassVar[str] = "views"
     positional: ClassVar[int] = 1
+    is_copied: ClassVar[bool] = False
 
     @classmethod
     def of(cls, code: Callable[..., Any]) -> dict[str, Any]:
@@ -59,6 +60,12 @@ class PerView:
     """One callable for each view."""
 
     transforms: tuple[Callable[[Any], Any], ...]
+
+    @classmethod
+    def of(cls, views: Any) -> Any:
+        """Return one callable for a list of them, and any other views as they are."""
+        is_list = isinstance(views, list | tuple) and views and all(map(is_code, views))
+        return cls(tuple(views)) if is_list else views
 
     def __call__(self, given: Any) -> list[Any]:
         """Return a view of each callable. They get copies, since one may change its input."""
@@ -96,11 +103,11 @@ class CalledViews:
             UsageError: if it fails, returns no views, or returns images that are not in [0, 1].
         """
         code = settings.made()
-        stated = set(stated_by(code.dataset if isinstance(code, Yielded) else code))
         views = cls(settings, code, settings.caller(code)[1], "sample", size)
         with generators_kept():
             views, calls = views._with_what_it_takes(part)
             again = views._calls(part, 4)
+            applied = applied_by(lambda: views._calls(part, 1))
         repeats = all(map(torch.equal, (v for call in again for v in call), (v for c in calls for v in c)))
         views = replace(views, per_call=len(calls[0]), repeats=repeats)
         if any(one.shape != call[0].shape for call in calls for one in call):
@@ -112,6 +119,7 @@ class CalledViews:
             return views
         sides = {side for call in calls for side in call[0].shape[-2:]}
         views = replace(views, size=sides.pop() if len(sides) == 1 else size)
+        stated = set(applied or stated_by(code.dataset if isinstance(code, Yielded) else code))
         views = replace(views, undone=stated.pop() if len(stated) == 1 else None)
         views.at_size(views.size or 16)._check_range([view for call in calls for view in call], part.channels)
         return views
@@ -249,7 +257,8 @@ class FirstViews:
 
     def __init__(self, yielded: Yielded, as_images: bool) -> None:
         self._given, self._as_images = yielded.dataset, as_images
-        stated = set(stated_by(self._given))
+        with generators_kept():
+            stated = set(applied_by(lambda: self._given[0]) or stated_by(self._given))
         self._undone = stated.pop() if len(stated) == 1 else None
         self.classes = getattr(self._given, "classes", None)
 

@@ -37,8 +37,7 @@ def own_inputs(data: Any, views: Any, has_module: bool) -> OwnInputs:
 
     With the user's own encoder and views, arrays stay as they are, unless they are 8-bit images.
     """
-    if isinstance(views, list | tuple) and views and all(map(is_code, views)):
-        views = PerView(tuple(views))
+    views = PerView.of(views)
     if not holds_images(data):
         return OwnInputs(data, views, False)
     named = data["name"] if is_settings(data) else data

@@ -3,17 +3,17 @@
 Legend: B the joint batch of all processes, D width of the projection.
 """
 
-from collections import OrderedDict, deque
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 import torch
 from torch import Tensor, nn
 
+from stopgrad._utils.devices import send
 from stopgrad._utils.own import Own, asked_for
 from stopgrad._utils.ranks import all_gather_with_grad
-from stopgrad._utils.source_hash import OF_EVERY_MODULE
 from stopgrad.errors import UsageError
+from stopgrad.methods.own_state import fit_buffers, is_users_object, restore, state_of
 from stopgrad.methods.precision import at_least_float32, full_precision
 
 NODES = ("h", "z", "p", "t")
@@ -35,10 +35,29 @@ class OwnCode(nn.Module):
         self.asked, self._options = settings.caller(self.code)
         update = getattr(self.code, "after_step", None)
         self._after = None if update is None else list(asked_for(update, dict.fromkeys(AFTER_STEP)))
+        self._unchecked: set[str] | None = {name for name, _ in self.named_parameters()}
 
     def forward(self, *first: Tensor, **offered: Any) -> Any:
         with self.settings.blamed():
-            return self.code(*first, **{name: offered[name] for name in self.asked}, **self._options)
+            made = self.code(*first, **{name: offered[name] for name in self.asked}, **self._options)
+        has_graph = isinstance(made, Tensor) and made.requires_grad
+        if self._unchecked is not None and has_graph and not torch.compiler.is_compiling():
+            trained = {id(weight) for name, weight in self.named_parameters() if name in self._unchecked}
+            self._unchecked = None
+            if any(
+                id(weight) not in trained for weight in _weights_behind(made, [*first, *offered.values()])
+            ):
+                raise UsageError(
+                    f"{self.settings.role}: {self.settings.code} uses weights that would never be trained; "
+                    "make it an nn.Module whose __init__ registers them, or freeze them with "
+                    "requires_grad_(False)"
+                )
+        return made
+
+    def _load_from_state_dict(self, state_dict: Mapping[str, Any], prefix: str, *more: Any) -> None:
+        if isinstance(self.code, nn.Module):
+            fit_buffers(self.code, state_dict, f"{prefix}code.")
+        super()._load_from_state_dict(state_dict, prefix, *more)
 
     def loss(self, *first: Tensor, **offered: Any) -> Tensor:
         """Return a scalar, computed without autocast. Of one number for each image, it is the mean."""
@@ -60,6 +79,8 @@ class OwnCode(nn.Module):
     def update(self, offered: Mapping[str, Any]) -> None:
         """Call the ``after_step`` of the user's module, if it has one. Tensors have the joint batch."""
         if self._after is not None:
+            if "indices" in self._after and offered["indices"] is not None:  # GPUs gather only their own
+                offered = {**offered, "indices": send(offered["indices"], offered["z"][0].device)}
             arguments = {name: joint(offered[name]) for name in self._after}
             with self.settings.blamed(), torch.no_grad():
                 self.code.after_step(**arguments)  # type: ignore[attr-defined]
@@ -82,52 +103,37 @@ def own_code(learner: nn.Module) -> list[OwnCode]:
 
 
 def attributes_of(learner: nn.Module) -> dict[str, dict[str, Any]]:
-    """Return the numbers and tensors that users' modules keep in plain attributes, by the module's name.
-
-    A ``state_dict`` leaves them out, and a resumed run would silently begin with their first values.
-    """
-    found = {}
-    for name, module in _users_modules(learner).items():
-        own = {key: value for key, value in vars(module).items() if key not in OF_EVERY_MODULE}
-        found[name] = {key: moved(value, None) for key, value in own.items() if can_be_saved(value)}
-    return found
+    """Return the state of users' parts that no ``state_dict`` has, by the name of its module or object."""
+    return {name: state_of(holder) for name, holder in _holders(learner).items()}
 
 
 def restore_attributes(
     learner: nn.Module, saved: Mapping[str, Mapping[str, Any]], device: torch.device
 ) -> None:
     """Set the `attributes_of` a learner again."""
-    for name, module in _users_modules(learner).items():
-        for key, value in saved.get(name, {}).items():
-            first = vars(module).get(key)
-            value = moved(value, first.device if isinstance(first, Tensor) else device)
-            vars(module)[key] = deque(value, first.maxlen) if isinstance(first, deque) else value
+    for name, holder in _holders(learner).items():
+        restore(holder, saved.get(name, {}), device)
+        if isinstance(holder, nn.Module):  # a buffer that began as None had no device
+            holder.to(device)
 
 
-def _users_modules(learner: nn.Module) -> dict[str, nn.Module]:
-    parts = [(name, part.code) for name, part in learner.named_modules() if isinstance(part, OwnCode)]
-    return {
-        inner: module
-        for name, code in parts
-        if isinstance(code, nn.Module)
-        for inner, module in code.named_modules(prefix=name)
-        if not type(module).__module__.startswith(("torch.", "stopgrad."))
-    }
+def _holders(learner: nn.Module) -> dict[str, object]:
+    found: dict[str, object] = {}
+    for name, part in learner.named_modules():
+        if isinstance(part, OwnCode):
+            code = part.code
+            found.update(code.named_modules(prefix=name) if isinstance(code, nn.Module) else [(name, code)])
+    return {name: holder for name, holder in found.items() if is_users_object(holder)}
 
 
-def can_be_saved(value: object) -> bool:
-    """Whether a checkpoint can hold a value, and be opened again without running code."""
-    if type(value) in (dict, OrderedDict) and isinstance(value, dict):
-        return can_be_saved([*value, *value.values()])
-    if isinstance(value, list | tuple | deque):
-        return type(value) in (list, tuple, deque) and all(map(can_be_saved, value))
-    return value is None or type(value) in (bool, int, float, str, Tensor)
-
-
-def moved(value: Any, device: torch.device | None) -> Any:
-    """Return what `can_be_saved` in new lists and dictionaries, with its tensors on a device."""
-    if isinstance(value, dict):
-        return {key: moved(inner, device) for key, inner in value.items()}
-    if isinstance(value, list | tuple | deque):
-        return (tuple if isinstance(value, tuple) else list)(moved(inner, device) for inner in value)
-    return value.detach().to(device) if isinstance(value, Tensor) else value
+def _weights_behind(made: Tensor, inputs: Iterable[Any]) -> Iterator[nn.Parameter]:
+    """Yield the weights that get a gradient from a tensor, but not through these tensors or their lists."""
+    given = [one for node in inputs for one in (node if isinstance(node, Sequence) else [node])]
+    seen = {None, *(one.grad_fn for one in given if isinstance(one, Tensor))}
+    waiting = [made.grad_fn]
+    while waiting:
+        if (node := waiting.pop()) not in seen and node is not None:
+            seen.add(node)
+            waiting += [before for before, _ in node.next_functions]
+            if isinstance(weight := getattr(node, "variable", None), nn.Parameter):
+                yield weight

@@ -5,6 +5,7 @@ from torch import nn
 from stopgrad.diagnostics.preflight import preflight
 from stopgrad.errors import UsageError
 from stopgrad.methods.method import SiameseLearner
+from stopgrad.methods.own_target import OwnTargetModule
 from stopgrad.methods.target import Memory
 from stopgrad.methods.target_modules import EmaTarget
 from stopgrad.training.optimizer import build_optimizer
@@ -20,14 +21,17 @@ def check_first_batch(session: Session) -> list[str]:
     learner = session.learner
     if not isinstance(learner, SiameseLearner) or isinstance(learner.method.target, Memory):
         return []
+    if isinstance(learner.target, OwnTargetModule) and "indices" in learner.target.own.asked:
+        return []
     batches = session.batches()
     views = tuple(session.embedder.normalise(view).cpu() for view in next(batches.epoch(0)).views)
     batches.close()
     update = _follow if learner.target.follows else None
     optimizer = build_optimizer(session.settings.optimizer, learner)
-    # a loss over the whole batch needs no stop-gradient
+    # a loss over the whole batch needs no stop-gradient, and a user's term may bypass the predictor
     method = learner.method
-    predictor = None if method.distance.of_batch and not method.stops_gradient else "predictor"
+    may_bypass = method.terms or (method.distance.of_batch and not method.stops_gradient)
+    predictor = None if may_bypass else "predictor"
     findings = preflight(learner, views, optimizer, predictor=predictor, update=update)
     lines = [f"{finding.check}: {finding.says}; {finding.fix}" for finding in findings]
     if findings and findings[0].level == "fault":

@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Any
 
 from stopgrad.config.layers import section
-from stopgrad.config.own_code import check_passed
+from stopgrad.config.own_code import check_passed, with_hashes_of
 from stopgrad.config.parse import merge, read_yaml
 from stopgrad.config.schema import OPTIONS, validate
 from stopgrad.errors import UsageError
@@ -40,7 +40,7 @@ def given_settings(
     check_passed(stored, changes, f"--resume: {resumed}")
     if is_own(stored["method"]) and is_own(str(given.get("method"))):  # its file may have another name now
         given["method"] = stored["method"]
-    given = _over(stored, given)
+    given = _over(stored, with_hashes_of(stored, given))
     if isinstance(given["data"], Mapping):
         given["data"] = resumed_data(stored["data"], given["data"])
     if ignores_given_weights(stored) and folder.checkpoint.is_file():

@@ -1,6 +1,6 @@
 """Recognise pixels that have passed torchvision's ``Normalize``, so that it can be undone."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -56,7 +56,21 @@ def normalisation_of(values: Values, stated: Sequence[Normalisation]) -> Normali
 
 def stated_by(dataset: Any) -> list[Normalisation]:
     """Return the normalisations among the transforms of a data set, or of those that it wraps."""
-    return [Normalisation(_numbers(one.mean), _numbers(one.std)) for one in _normalisers(dataset, 6)]
+    return _stated(_normalisers(dataset, 6))
+
+
+def applied_by(call: Callable[[], object]) -> list[Normalisation]:
+    """Return the modules named ``Normalize`` that a call runs, however deep inside the user's code."""
+    from torch.nn.modules.module import register_module_forward_pre_hook
+
+    found: list[Normalisation] = []
+    with register_module_forward_pre_hook(lambda module, _: found.extend(_stated(_normalisers(module, 0)))):
+        call()
+    return found
+
+
+def _stated(normalisers: Iterable[Any]) -> list[Normalisation]:
+    return [Normalisation(_numbers(one.mean), _numbers(one.std)) for one in normalisers]
 
 
 def _normalisers(holder: Any, depth: int) -> Iterator[Any]:

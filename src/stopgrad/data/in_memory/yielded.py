@@ -127,4 +127,6 @@ def _without_transform(dataset: Any) -> Any:
         own["datasets"] = [_without_transform(inner) for inner in own["datasets"]]
     if "transform" in own:
         own["transform"] = None
+        if is_a(own.get("transforms"), "torchvision.datasets.vision", "StandardTransform"):
+            own["transforms"] = None  # it holds the transform once more
     return bare

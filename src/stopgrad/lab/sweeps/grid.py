@@ -16,7 +16,7 @@ from stopgrad.config.layers import section
 from stopgrad.config.machine import resolve_device
 from stopgrad.config.own_code import with_own_code
 from stopgrad.config.parse import leaves, merge, nested
-from stopgrad.config.recipes import MADE_FOR, OF_DATA, ONE_CORE, ONE_GPU
+from stopgrad.config.recipes import MADE_FOR, OF_DATA, ONE_CORE, ONE_GPU, RECIPES
 from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import AXES, OPTIONS, RunSettings
 from stopgrad.data.finding.data_names import folder_of, path_of, with_path
@@ -29,6 +29,7 @@ from stopgrad.lab.ledger.schema import Trial
 from stopgrad.lab.ledger.sweep import Sweep, Variant
 from stopgrad.lab.sweeps.files import Files, places_in
 from stopgrad.lab.sweeps.tables import name_of
+from stopgrad.methods.catalog import entry_of
 from stopgrad.training.given import given_settings
 from stopgrad.training.pretrain import complete
 
@@ -140,6 +141,21 @@ class Grid:
         each = [leaves(settings.model_dump(mode="json")) for settings in self.settings]
         paths = dict.fromkeys(path for own in each for path in own if not f"{path}.".startswith(known))
         return [path for path in paths if any(own.get(path) != each[0].get(path) for own in each)]
+
+    def changed_parts(self) -> list[str]:
+        """Return the parts that the recipe changes for one method only, which its name does not tell."""
+        found = []
+        for settings in self.settings:
+            recipe, has = RECIPES.get(settings.recipe, {}), leaves(settings.model_dump(mode="json"))
+            light = entry_of(settings.method).light if recipe.get("light") else {}
+            own = leaves(recipe.get("methods", {}).get(settings.method, {}))
+            own |= {f"{name}.kind": part.model_dump()["kind"] for name, part in light.items()}
+            found += [
+                f"{settings.method} has " + ("another pairing" if path == "pairing" else f"{path}={value}")
+                for path, value in own.items()
+                if path == "pairing" or (path.partition(".")[0] in AXES and has.get(path) == value)
+            ]
+        return list(dict.fromkeys(found))
 
 
 def _with_one_recipe(changes: Mapping[str, Any]) -> dict[str, Any]:

@@ -158,6 +158,8 @@ def sweep(
     notes = [set_up, *tables.cautions(table.lines, grid.found.read), *tables.failures(table.lines)]
     if differing := grid.further_differences():
         notes.append(f"The lines also differ in their defaults of {', '.join(differing)}.")
+    if changed := grid.changed_parts():
+        notes.append(f"In this recipe, {', and '.join(changed)}.")
     files = table.write(folder, store, notes)
     if table.measures:
         drawn = picture(table, f"A sweep on {_data(grid.settings[0])}", next(iter(axes), None)).figure()

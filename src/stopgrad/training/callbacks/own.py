@@ -3,12 +3,12 @@
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from stopgrad._utils.caller import generators_kept
+from stopgrad._utils.caller import generators_kept, seed_generators
 from stopgrad._utils.own import imported
 from stopgrad.diagnostics.submodules import mode
 from stopgrad.errors import UsageError, nearest
 from stopgrad.methods.method import Nodes
-from stopgrad.methods.own import can_be_saved, moved
+from stopgrad.methods.own_state import Unsavable, packed, unpacked
 from stopgrad.training.trainer import Callback, Trainer
 
 HOOKS = [name for name in vars(Callback) if name.startswith("on_")]
@@ -53,6 +53,7 @@ class OwnCallbacks(Callback):
     def _run(self, hook: str, trainer: Trainer, *more: Any) -> None:
         if self._hooks[hook]:
             with mode(trainer.learner, training=False), generators_kept():
+                seed_generators(trainer.settings.seed, trainer.global_step, HOOKS.index(hook), 0)
                 for call in self._hooks[hook]:
                     call(trainer, *more)
 
@@ -84,18 +85,20 @@ class OwnCallbacks(Callback):
         self._run("on_train_end", trainer)
 
     def state_dict(self) -> dict[str, Any]:
-        states = {name: dict(callback.state_dict()) for name, callback in self.by_name.items()}
-        for name, state in states.items():
-            if not can_be_saved(state):  # no checkpoint with it could be opened again
+        states = {}
+        for name, callback in self.by_name.items():
+            try:
+                states[name] = packed(dict(callback.state_dict()))
+            except Unsavable:
                 raise UsageError(
                     f"callbacks: the state_dict of {name} may hold only numbers, texts and tensors"
-                )
-        return {name: moved(state, None) for name, state in states.items()}
+                ) from None
+        return states
 
     def load_state_dict(self, state: dict[str, Any]) -> None:
         for name in state.keys() & self.by_name.keys():
             if state[name]:
-                self.by_name[name].load_state_dict(state[name])
+                self.by_name[name].load_state_dict(unpacked(state[name]))
 
 
 def check_given(stored: Mapping[str, Any], callbacks: OwnCallbacks | None) -> None:
