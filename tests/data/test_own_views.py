@@ -118,10 +118,13 @@ def test_code_with_a_generator_of_its_own_is_noticed():
     assert tried(noisy).repeats
 
 
-def test_samples_reach_the_code_as_they_are_and_stay_so():
+@pytest.mark.parametrize(
+    "code", [lambda x: x.add_(1).numpy()[:, 1:], lambda x: np.add(x, 1, out=x)[:, 1:].copy()]
+)
+def test_samples_reach_the_code_as_they_are_and_stay_so(code):
     part = SamplePart(1000 * torch.randn(12, 2, 5), None, PART.ids)
     before = part.images.clone()
-    made = tried(lambda x: x.add_(1).numpy()[:, 1:], part).stacked(part, range(12), 2, 0, 0)
+    made = tried(code, part).stacked(part, range(12), 2, 0, 0)
     assert torch.equal(made, torch.stack([before[..., 1:] + 1] * 2))
     assert torch.equal(part.images, before)
 

@@ -81,7 +81,8 @@ def test_a_callback_that_measures_changes_nothing_and_resumes_with_its_state(tra
 def test_a_callback_ends_the_training(hook, steps, train, tmp_path):
     callback = sg.Callback()
     setattr(callback, hook, lambda trainer, *_: setattr(trainer, "should_stop", trainer.global_step >= 2))
-    assert np.isfinite(train(tmp_path, callbacks=callback)["loss"])
+    assert np.isfinite(train(tmp_path, callbacks=callback, evaluation={"every": 2})["loss"])
+    assert "knn" in Run(tmp_path).epochs[-1]
     assert Run(tmp_path).epochs[-1]["step"] == torch.load(RunFolder(tmp_path).checkpoint)["step"] == steps
 
 

@@ -29,7 +29,7 @@ from stopgrad.errors import UsageError
 
 TRIED = 24
 """Number of calls that show what a callable takes and returns."""
-Takes = Literal["picture", "RGB picture", "tensor", "sample", "position"]
+Takes = Literal["picture", "RGB picture", "tensor", "sample", "array", "position"]
 PICTURES: dict[int, tuple[Takes, ...]] = {1: ("picture", "RGB picture"), 3: ("picture",)}
 """The images of Pillow that code can get, by the number of channels."""
 
@@ -189,6 +189,7 @@ class CalledViews:
             source = picture.convert("RGB") if self.takes == "RGB picture" else picture
         elif self.takes != "position":
             source = source / 255 if self.takes == "tensor" else source.clone()  # the code may change it
+            source = source.numpy() if self.takes == "array" else source
         with self.settings.blamed(), torch.no_grad():
             made = self.code(source, **self.options)
         views = list(made) if isinstance(made, list | tuple) else [made]
@@ -204,13 +205,13 @@ class CalledViews:
 
     def _with_what_it_takes(self, part: Part) -> tuple[Self, list[list[Tensor]]]:
         """Give a PIL image to code that turns one into a tensor, and else a tensor if the code takes it."""
-        if isinstance(self.code, Yielded) or isinstance(part, SamplePart):
-            views = replace(self, takes="position" if isinstance(self.code, Yielded) else "sample")
-            return views, views._calls(part, TRIED)
-        pictures = PICTURES.get(part.channels, ())
-        converts = [takes for takes in pictures if replace(self, takes=takes)._converts(part)]
+        forms: list[Takes] = ["position"] if isinstance(self.code, Yielded) else ["sample", "array"]
+        if not isinstance(self.code, Yielded) and not isinstance(part, SamplePart):
+            pictures = PICTURES.get(part.channels, ())
+            converts = [takes for takes in pictures if replace(self, takes=takes)._converts(part)]
+            forms = [*converts, "tensor", *pictures]
         errors: dict[Takes, UsageError] = {}
-        for takes in dict.fromkeys([*converts, "tensor", *pictures]):
+        for takes in dict.fromkeys(forms):
             try:
                 return replace(self, takes=takes), replace(self, takes=takes)._calls(part, TRIED)
             except UsageError as error:

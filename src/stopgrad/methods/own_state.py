@@ -122,5 +122,5 @@ def fit_buffers(code: nn.Module, weights: Mapping[str, Any], prefix: str) -> Non
             continue
         first = module._buffers.get(name)
         if (first is None or first.shape != saved.shape) and is_users_object(module):
-            vars(module).pop(name, None)
+            module.__dict__.pop(name, None)
             module.register_buffer(name, saved.clone().to(None if first is None else first.device))

@@ -251,6 +251,8 @@ class Trainer:
         was_evaluated, row = self._is_evaluated(), self._epoch_row(self.state.epoch_loss)
         for callback in self.callbacks:
             callback.on_epoch_end(self)
+        if not was_evaluated and self._is_evaluated():  # a callback has made this epoch the last one
+            row = self._epoch_row(self.state.epoch_loss)
         self._write(row)
         if was_evaluated or self.reading.wait is None:  # else the next reading times this epoch too
             self.progress.skip_time()
