@@ -121,7 +121,7 @@ def sweep(
         UsageError: for bad input, before any trial starts.
 
     Examples:
-        >>> result = sg.sweep("digits", ["byol", "simsiam"], seeds=2, epochs=1)  # doctest: +SKIP
+        >>> result = sg.sweep("digits", ["byol", "simsiam"], seeds=1, epochs=1)  # doctest: +SKIP
         >>> result.rows[0]["knn"]["mean"]  # doctest: +SKIP
     """
     if not (isinstance(data, str | Path | None) or is_settings(data)) or not isinstance(model, str | None):
