@@ -317,3 +317,19 @@ def test_workers_get_the_same_windows():
     write_study(1)
     store = found("masks").images.store
     np.testing.assert_array_equal(pickle.loads(pickle.dumps(store)).open(3).frame(0), store.open(3).frame(0))
+
+
+def test_one_table_can_have_the_boxes_and_their_labels():
+    rows = [("f0.png", *box, "ab"[at % 2]) for at, box in enumerate(BOXES)]
+    table = write_rows("t.csv", [("file", "x", "y", "width", "height", "class"), *rows])
+    with pytest.raises(UsageError, match="give the table to --objects too"):
+        found("none", labels=table)
+    loaded = found(table, labels=table)
+    assert [loaded.classes[at] for at in loaded.images.labels] == list("ab" * 6)
+
+
+def test_a_fields_treatment_is_not_guessed_to_be_the_class_of_its_objects():
+    write_study(4)
+    write_rows("fields/metadata.csv", [("file", "arm"), *((f"f{at}.png", "ab"[at % 2]) for at in range(4))])
+    assert found("masks").classes is None
+    assert set(found("masks", batch="arm").found.batches.values()) == {"a", "b"}

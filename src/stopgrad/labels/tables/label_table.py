@@ -314,7 +314,14 @@ def _add(
         notes.append(f"{counted(len(lost), 'row')} without a file: {some(shown)}")
     table.keys.update((row, name) for row, name in zip(images, names, strict=True) if row != MISSING)
     title = columns.titles[columns.places["label"]] if "label" in columns.places else "category"
-    table.add(Rows(images, values, title, names=names, lines=lines), settings.options.one_meaning)
+    try:
+        table.add(Rows(images, values, title, names=names, lines=lines), settings.options.one_meaning)
+    except UsageError as error:
+        if files.tiles is None and ({"x", "y"} <= {*keys} or {"xmin", "ymin"} <= {*keys}):
+            raise UsageError(
+                f"{error}, or if the rows are objects, give the table to --objects too"
+            ) from error
+        raise
     for level, cells in levels.items():
         table.add_level(level, images, cells)
     return notes

@@ -499,7 +499,7 @@ class _SearchWithNames(_RoleSearch):
         if is_new and (classes := self._one_hot()):
             self.marks["label"] = classes
             self.notes.append(f"each of these columns is a class: {some(classes.values())} (see data.label)")
-        elif len(left) == 1 and (asked or repeats):
+        elif len(left) == 1 and (asked or (repeats and not self.settings.objects)):  # such as a treatment
             self.places["label"] = left[0]
             if self.has_header:
                 self.notes.append(f"labels are from '{self.titles[left[0]]}' (see data.label)")

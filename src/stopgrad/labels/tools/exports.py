@@ -80,7 +80,10 @@ def _of_json(content: Any, settings: DataSettings, is_image: Callable[[str], boo
     if isinstance(content.get("samples"), list):
         return fiftyone.read_samples(content["samples"], settings.label)
     if {"images", "annotations", "categories"} <= content.keys():
-        raise UsageError("is in the format COCO, which labels objects; export the classes of whole images")
+        raise UsageError(
+            "is in the format COCO, which labels objects; give it to --objects, or export the classes of "
+            "whole images"
+        )
     return fiftyone.read_labels(content, None) if any(map(is_image, content)) else None
 
 
