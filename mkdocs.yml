@@ -136,6 +136,7 @@ nav:
       - measurements/shares.md
       - measurements/shift.md
       - measurements/landsat.md
+      - measurements/objects.md
       - measurements/adapt.md
       - measurements/ablation.md
       - measurements/methods.md
