@@ -1,4 +1,4 @@
-"""What the graph of neighbours and `refit` gain on whole folders, with 100 labels.
+"""What the graph of neighbours and stretching gain on whole folders, with 100 labels.
 
     python -m benchmarks.adapt.large_folders VECTORS.npz ... [--write]
 
@@ -54,21 +54,21 @@ def gains(vectors: torch.Tensor, truth: np.ndarray) -> Iterator[tuple[str, str, 
             matrix = fit_labels(vectors[rows], torch.from_numpy(truth[rows])).matrix
             yield way, "accuracy", usual
             yield way, "the graph", usual - without[way]
-            yield way, "refit", accuracy(Space(vectors @ matrix), rows) - usual
+            yield way, "stretching", accuracy(Space(vectors @ matrix), rows) - usual
 
 
 def main() -> None:
     parser = options(__doc__)
     parser.add_argument("files", type=Path, nargs="+", help="vectors of a folder of classes")
     args = parser.parse_args()
-    lines = [("set", "images", "labels", "accuracy, %", "the graph adds", "`refit` adds")]
+    lines = [("set", "images", "labels", "accuracy, %", "the graph adds", "stretching adds")]
     for path in args.files:
         file, found = np.load(path), defaultdict(list)
         truth = np.unique([name.split("/")[0] for name in file["ids"]], return_inverse=True)[1]
         for way, part, value in gains(torch.from_numpy(file["vectors"]), truth):
             found[way, part].append(value)
         for way in WAYS:
-            added = [found[way, part] for part in ("the graph", "refit")]
+            added = [found[way, part] for part in ("the graph", "stretching")]
             points = [f"{np.mean(one):+z.1f} ± {sem(one):.1f}" for one in added]
             lines.append(
                 (path.stem, f"{len(truth):,}", way, f"{np.mean(found[way, 'accuracy']):.1f}", *points)
@@ -76,7 +76,7 @@ def main() -> None:
     written = "Written by `python -m benchmarks.adapt.large_folders VECTORS.npz --write`."
     method = f"Means of {DRAWS} draws of {LABELS} labels, in points, with their standard errors."
     head = f"{machine('torch')}. {method}"
-    page = f"# The graph and refit on whole folders\n\n{written}\n\n{head}\n\n{markdown(lines)}"
+    page = f"# The graph and stretching on whole folders\n\n{written}\n\n{head}\n\n{markdown(lines)}"
     print(page)
     if args.write:
         save("large_folders", page)

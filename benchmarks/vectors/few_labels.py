@@ -74,7 +74,7 @@ class Folder:
         return right.mean(), np.mean([right[self.test_truth == one].mean() for one in set(self.test_truth)])
 
     def labelling(self, seed):
-        """Answer the page. Return `checked` for these labels, after a refit, and with a large sample.
+        """Answer the page. Return `checked` for these labels, after stretching, and with a large sample.
 
         Also return the confidence minus the accuracy before the first random label.
         """
@@ -88,14 +88,14 @@ class Folder:
         for row in choice.draw(labels, lots, LARGE_SAMPLE - labels.labelled_as(RANDOM).sum()):
             entries[row] = Entry(str(self.truth[row]), RANDOM)
         more = Labels.of(entries, self.size)
-        checks = self.checked(labels, lots), self.checked(labels, lots, refit=True), self.checked(more, lots)
+        checks = self.checked(labels, lots), self.checked(labels, lots, stretch=True), self.checked(more, lots)
         classes, confidence = self.predicted(fit_classes(self.space, early).model, self.train)
         return checks, np.mean((confidence - (classes == self.truth))[~early.known])
 
-    def checked(self, labels, lots, refit=False):
+    def checked(self, labels, lots, stretch=False):
         """Return how intervals and confidences fit the folder, in the order of `CHECKS`."""
         space, stretched, seen = self.space, None, np.zeros(self.size, bool)
-        if refit:
+        if stretch:
             taught = labels.labelled_as(CHOSEN)
             matrix, about = fit_labels(space.vectors[taught], torch.from_numpy(labels.index[taught]))
             stretched = Stretched(matrix, Stretch(**about["stretch"]).solve, inherited=seen)
@@ -154,7 +154,7 @@ def trust_page(paths):
         print(path.stem, flush=True)
     return (
         f"# Trust\n\n{machine('scikit-learn')}\n\nMeans of {LABELLINGS} labellings in %: after {ANSWERS} "
-        f"answers / then after refit / or with {LARGE_SAMPLE} random images.\n\n"
+        f"answers / then after stretching / or with {LARGE_SAMPLE} random images.\n\n"
         f"{table(['set', *CHECKS], found)}\nAfter {choice.BEFORE_RANDOM} chosen labels alone:\n\n"
         f"{table(['set', *CHECKS[-2:]], early)}"
     )

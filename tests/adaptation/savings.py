@@ -1,8 +1,8 @@
-"""Work that runs of `adapt` and `refit` can do without in tests that are about something else."""
+"""Work that runs of `adapt` can do without in tests that are about something else."""
 
 import os
 
-from stopgrad.adaptation import labels, refit, results
+from stopgrad.adaptation import labels, results
 from stopgrad.data.decoding.decode import read_image
 from stopgrad.data.sample import ViewSample
 from stopgrad.jobs import new_runs
@@ -10,11 +10,11 @@ from stopgrad.networks.encoders import SMALL
 
 STEPS = {
     "report": [(new_runs, "write_report"), (ViewSample, "show")],
-    "export": [(results, "save_export"), (refit, "save_export")],
+    "export": [(results, "save_export")],
     "vectors": [(results, "keep_vectors")],
     "cheap head": [(results, "fit_cheap_head")],
 }
-"""What `adapt` and `refit` write for later commands, and the functions that do it."""
+"""What `adapt` writes for later commands, and the functions that do it."""
 _REAL = {place: getattr(*place) for places in STEPS.values() for place in places}
 _DECODED = {}
 

@@ -217,7 +217,7 @@ def test_a_fast_encoder_has_no_detail_to_guess(adapt, fine, sources, monkeypatch
     assert not guesses_of(load_run(Path("run")))
 
 
-def test_classify_tests_only_the_labels_that_refit_learns(adapt):
+def test_classify_tests_only_the_labels_that_refit_tests(adapt):
     adapt("run")
     rows = "".join(f"{n:02}.png,{'ab'[n % 2]},{'random' if n > 1 else 'chosen'}\n" for n in range(28))
     Path("labels.csv").write_text(f"id,label,asked\n{rows}", encoding="utf-8")

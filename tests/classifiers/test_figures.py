@@ -120,7 +120,7 @@ def test_intervals_of_shares_hold_the_truth(case, monkeypatch):
 
 
 def refitted(vectors, labels, groups=None, inherited=False):
-    """Let a matrix learn all labels, as `refit` does. Return the fit, and its mean confidence elsewhere."""
+    """Let a matrix learn all labels, as `adapt` does. Return the fit, and its mean confidence elsewhere."""
     known = labels.known
     matrix = USUAL.solve(vectors[known], torch.from_numpy(labels.index[known]))
     stretched = Stretched(matrix, USUAL.solve, known & inherited)

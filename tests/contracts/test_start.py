@@ -92,7 +92,8 @@ def test_saved_cheap_vectors_need_no_network_and_follow_their_head(run):
 
     head = CheapHead.read(RunFolder(run))
     first, second = (
-        {*fingerprints(one, True), *fingerprints(one, False)} for one in (head, head.then(2 * torch.eye(6)))
+        {*fingerprints(one, True), *fingerprints(one, False)}
+        for one in (head, head._replace(weight=2 * head.weight))
     )
     assert (len(first), len(second), len(first | second)) == (1, 1, 2)
 

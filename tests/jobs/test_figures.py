@@ -14,6 +14,7 @@ from stopgrad.jobs.labelling.figures import assess
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.jobs.labelling.offers import next_images
 from stopgrad.jobs.model_files import SavedModel
+from stopgrad.runs.loading import load_run
 
 from .conftest import KINDS, kind, paint, rows_of, write_rows
 
@@ -73,13 +74,17 @@ def test_the_page_says_that_copies_connect_most_groups(prepared_run):
     assert "Remove the copies" in " ".join(shown["notes"])
 
 
-def test_a_refit_on_coin_flips_is_calibrated_by_folds(run, monkeypatch, no_report, quick_probes):
+def test_a_head_that_has_learned_coin_flips_is_calibrated_by_folds(run, monkeypatch, no_report, quick_probes):
     monkeypatch.setattr("stopgrad.adaptation.labels.wins", lambda *_: False)  # or luck may discard the labels
     coins = np.random.default_rng(0).choice(["heads", "tails"], 80)
     write_rows(Path("l.csv"), [("id", "label"), *((f"{i:03}.png", coin) for i, coin in enumerate(coins))])
-    assert sg.refit(run, "l.csv", "again")["adapted"]["labels_used"] == 80
+    settings = load_run(Path(run)).settings
+    about = sg.adapt(settings.data.name, "again", labels="l.csv", sources=settings.sources[:1], views=1)[
+        "adapted"
+    ]
+    assert about["labels_used"] > 50
     result = sg.classify("again", labels="l.csv")
-    assert (result.calibrated, result.cross_validated) == (True, None)
+    assert result.calibrated
     assert result.column("confidence")[80:].mean() < 0.62
 
 

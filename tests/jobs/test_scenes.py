@@ -193,7 +193,8 @@ def test_a_run_keeps_its_tiles_for_all_commands(scenes, photos, tmp_path, monkey
     np.testing.assert_array_equal(shown, Image.open(photos / "017.png"))
     for number in range(30):
         save(page, name_of(number), KINDS[number % 3]).raise_for_status()
-    assert sg.refit(run, "labels.csv", "better", quiet=True)["adapted"]["refit"]["embedded"] == 0
+    sg.refit(run, "labels.csv", "better", quiet=True)
+    assert sg.classify("better", quiet=True)["reused"] == sg.classify(run, quiet=True)["images"]
     sg.export(run)
 
     Path("here").rename("there")

@@ -322,7 +322,6 @@ def test_no_order_of_steps_loses_a_label(labelling):
 @pytest.mark.parametrize(("examples", "steps"), [(2, 3), pytest.param(5, 8, marks=pytest.mark.slow)])
 @pytest.mark.parametrize("at_a_time", [EACH, 1], ids=["a coin for each patient", "for each image"])
 def test_no_order_of_commands_claims_a_skill(at_a_time, examples, steps, tmp_path, study):
-    # `refit` discards the labels of many tosses as useless, but the first example should learn them
     scored, tosses = set(), itertools.count(1 if at_a_time == EACH else 0)
     explore(lambda: CoinFlips(tmp_path, study, at_a_time, next(tosses), scored), examples, steps)
     assert scored >= {"cross_validated", "new_groups"}

@@ -7,15 +7,17 @@ from unittest import mock
 import numpy as np
 import pytest
 import tifffile
+import torch
 from PIL import Image
 
 import stopgrad as sg
+from stopgrad.adaptation.labels import save_label_map
 from stopgrad.data.splits.splits_file import Kept
 from stopgrad.errors import UsageError
 from stopgrad.jobs.channels import _names_in
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inputs import Inputs
-from stopgrad.stored.run import Run
+from stopgrad.stored.run import Run, RunFolder
 
 from ..adaptation.savings import leave_out
 from ..layouts.test_table_kinds import workbook
@@ -29,6 +31,13 @@ def column(name, table="c.csv"):
 def learned(run, data, labels):
     _, record = ImageSource.labelled(Inputs.open(run, data, labels, "cpu"))
     return sorted(int(Path(record.ids[row]).stem) for row in np.flatnonzero(record.read().learned))
+
+
+def teach(run, table, out, numbers):
+    """Make a run whose head is recorded as having learned the labels of exactly these images."""
+    sg.refit(run, table, out)
+    width = sg.load_encoder(out).width
+    save_label_map(RunFolder(Path(out)), torch.eye(width), [f"{i}.png" for i in numbers])
 
 
 @pytest.fixture
@@ -63,8 +72,7 @@ def test_folder_grows(run, study, asked):
 def test_random_sample_lost_neither_in_a_workbook_nor_in_refit(run, asked):
     workbook("todo.xlsx", todo=[["id", "label", "asked"], *(row.values() for row in read("todo.csv"))])
     assert sg.classify(run, "c.csv", labels="todo.xlsx")["accuracy"]["images"] == 20
-    about = sg.refit(run, "todo.csv", "better")["adapted"]["refit"]
-    assert (about["labels"], about["random"]) == (20, 20)
+    assert sg.refit(run, "todo.csv", "better")["adapted"]["refit"]["labels"] == 20
     Path("todo.csv").unlink()
     result = sg.classify("better", "c.csv")
     assert result["accuracy"]["images"] == 20
@@ -140,7 +148,7 @@ def test_channels_of_imagej_and_gdal():
 
 def test_learned_labels_and_patients_are_remembered(run, study):
     patients = table_of(range(COUNT), lambda i: coin(i // EACH) * (i < 60), patient=lambda i: i // EACH)
-    sg.refit(run, patients, "taught")
+    teach(run, patients, "taught", range(60))
     taught, plain = list(range(60)), table_of(range(COUNT), lambda i: coin(i // EACH), "plain.csv")
     assert len(Run(Path("taught")).labelled_ids) == 60
     assert (
@@ -157,8 +165,7 @@ def test_learned_labels_and_patients_are_remembered(run, study):
     adapt("packed", "heir", weights="taught")
     shutil.rmtree("taught")
     assert learned("heir", None, "none") == learned("heir", study / "data", "none") == taught
-    summary = sg.refit("heir", {f"{i}.png": coin(i) for i in range(9)}, "again")
-    assert summary["adapted"]["refit"]["with_labels"] is None
+    sg.refit("heir", {f"{i}.png": coin(i) for i in range(9)}, "again")
     assert learned("again", None, "none") == taught
 
 
@@ -174,8 +181,7 @@ def teacher(taught, study, tmp_path_factory, quick_probes):
     table = table_of(range(taught), lambda i: coin(i // EACH), folder / "first.csv")
     with pytest.MonkeyPatch.context() as patch:
         leave_out(patch, "report", "export")
-        patch.setattr("stopgrad.adaptation.labels.wins", lambda *_: False)  # or luck may discard the labels
-        sg.refit(study / "run", table, folder / "taught")
+        teach(study / "run", table, folder / "taught", range(taught))
     return str(folder / "taught")
 
 

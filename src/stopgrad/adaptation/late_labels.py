@@ -1,4 +1,4 @@
-"""Decide which of the labels that arrive after a run has ended a new head may see.
+"""Decide which of the labels that arrive after a run has ended may change an encoder.
 
 Shapes: N images of the folder.
 """
@@ -59,29 +59,20 @@ class LateLabels:
         held, sample = _held_out(loaded, record, found), torch.from_numpy(known.labels.labelled_as(RANDOM))
         if len(labels[(labels >= 0) & ~held & ~sample].unique()) < 2:  # there is nothing else to learn from
             sample = torch.zeros_like(sample)
-        late = cls(record, known, found, labels, held, sample)
-        late.taught(labels >= 0, command)
-        return late
+        if (count := len(labels[(labels >= 0) & ~held].unique())) < 2:
+            where = " outside the test part" if ((labels >= 0) & held).any() else ""
+            raise UsageError(
+                f"{command} needs labelled images of two classes, and finds {count}{where}; label more images"
+            )
+        return cls(record, known, found, labels, held, sample)
 
     @property
     def groups(self) -> Tensor | None:
         """The groups (N,) of the run and of the table."""
         return self.known.groups
 
-    def taught(self, readable: Tensor, command: str = "refit") -> Tensor:
-        """Return the rows that the head learns from; `UsageError` unless they have two classes."""
-        known = readable & (self.labels >= 0)
-        rows = torch.nonzero(known & ~self.held & ~self.sample)[:, 0]
-        if (classes := len(self.labels[rows].unique())) < 2:
-            where = " outside the test part" if (known & self.held).any() else ""
-            raise UsageError(
-                f"{command} needs labelled images of two classes, and finds {classes}{where}; "
-                "label more images"
-            )
-        return rows
-
     def examples(self) -> LabelledPart:
-        """Return the images with the labels that the head learns from."""
+        """Return the images with the labels that may change the encoder."""
         labels = self.labels.where(~self.held & ~self.sample, -1)
         return LabelledPart(self.found.images, labels.numpy(), self.groups)
 

@@ -40,7 +40,7 @@ REST, SOLVING, CHOOSING, REPORT = 10.0, 5e-3, 1.4e-2, 6e-3
 """Time to load and write the networks; for each sampled view, to solve, and to use labels; and for each test
 image in the report."""
 MOST_KEPT = 100_000
-"""Largest number of training images whose vectors a run keeps for `embed` and `refit`."""
+"""Largest number of training images whose vectors a run keeps for later commands."""
 
 
 @dataclass(frozen=True)

@@ -86,7 +86,7 @@ class Examples(NamedTuple):
         return np.where(self.labels.known, self.labels.index, np.nan) if self.values is None else self.values
 
     def before(self, label_matrix: NDArray[np.float32] | None) -> "Examples":
-        """Undo what the labels of all batches have done to the vectors in `adapt` or `refit`."""
+        """Undo what the labels of all batches have done to the vectors in `adapt`."""
         if label_matrix is None or len(label_matrix) != self.vectors.shape[1]:
             return self
         return self._replace(vectors=self.vectors @ torch.from_numpy(label_matrix).double().inverse().float())

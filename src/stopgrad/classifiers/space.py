@@ -149,7 +149,7 @@ class Space:
             yield _joined(self.at(some, reached), self.units[some] @ units, self.locality)
 
     def kernel_times(self, rows: Tensor, others: Tensor, weights: Tensor) -> Tensor:
-        """Return the product of the `kernel` with the ``weights`` of the ``others``, which takes less work."""
+        """Return the product of the `kernel` with ``weights`` of the ``others``. It takes less work."""
         units = self.units[others].T
         direct = [
             closeness(self.units[some] @ units, self.locality) @ weights for some in rows.split(AT_ONCE)

@@ -31,7 +31,7 @@ def refit(
     quiet: Quiet = False,
     as_json: Json = False,
 ) -> None:
-    """Improve an adapted encoder with labels. It reuses the run's vectors."""
+    """Make an adapted encoder again if your labels contradict its guesses."""
     check_paths(run, data)
     with at_work(quiet) as jobs:
         images = with_assignments(flags.settings_of({"data": data, "objects": objects}), sets, ["data"]).get(

@@ -93,13 +93,6 @@ class CheapHead(NamedTuple):
             digest.update(values.numpy().tobytes())
         return digest.hexdigest()
 
-    def then(self, matrix: Tensor) -> "CheapHead":
-        """Return the head for a full encoder whose vectors are multiplied by a matrix (D, D)."""
-        weight, bias = self.weight @ matrix, self.bias @ matrix
-        return self._replace(
-            weight=weight, bias=bias, fitted=self.fitted @ matrix, held_out=self.held_out @ matrix
-        )
-
 
 class EarlyLayers(nn.Module):
     """Reads a source on smaller images: (N, C, S, S) in [0, 1] -> (N, F). S is the attribute ``side``.

@@ -8,17 +8,13 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-import numpy as np
-import torch
 from torch import Tensor
 
 from stopgrad.data.files.caches.file_checks import Ints
 from stopgrad.data.sources import Part
 from stopgrad.embedding.cache import USUAL, Options, VectorCache
 from stopgrad.embedding.cheap import CheapHead, with_cheap_encoder
-from stopgrad.embedding.keys import NO_CONTENT, keys_of
 from stopgrad.embedding.vector_store import VectorStore
-from stopgrad.evaluation.vector_files import rows_at_once
 from stopgrad.migrations.vectors import import_run
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.runs.processes import on_first
@@ -63,18 +59,6 @@ class CheapVectors(VectorCache):
     def novelty(self, rows: Ints) -> Tensor:
         """Return how unlike the head's images these rows are. Above 1, their vectors may mislead."""
         return super().of(rows)[:, -1]
-
-    def take_over(self, earlier: "CheapVectors", matrix: Tensor) -> None:
-        """Store the vectors of the same images whose head has become this one by `CheapHead.then`."""
-        known, step = np.flatnonzero(earlier.known), rows_at_once(len(matrix))
-        for start in range(0, len(known), step):
-            rows = known[start : start + step]
-            records, outputs = earlier.records(rows), VectorCache.of(earlier, rows)
-            contents, keys = self._contents(rows), keys_of(self.part.take(torch.from_numpy(rows)), self.how)
-            records["key"] = self._keys[rows]
-            records["content"] = np.where(keys == records["key"], contents, NO_CONTENT)  # if unchanged
-            outputs[:, : len(matrix)] = outputs[:, : len(matrix)] @ matrix
-            self.store.add(records, outputs.numpy())
 
 
 class FolderVectors:

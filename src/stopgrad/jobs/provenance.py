@@ -128,7 +128,7 @@ def _at_sizes(size: int | None, published: int | None, about: dict[str, Any]) ->
 
 
 def _has_frozen_vector(about: dict[str, Any]) -> bool:
-    return bool(about.get("published_share", 0) != 0)  # `refit` keeps the vector, but not its share
+    return bool(about.get("published_share", 0) != 0)  # up to 0.6, `refit` kept the vector, but not its share
 
 
 def _is_used(number: int, source: dict[str, Any], about: dict[str, Any]) -> bool:

@@ -1,4 +1,4 @@
-"""`stopgrad refit`: improve the head of an adapted run with labels."""
+"""`stopgrad refit`: drop the guesses of an adapted run that labels contradict."""
 
 from pathlib import Path
 from typing import Any
@@ -27,11 +27,10 @@ def refit(
     quiet: bool = False,
     objects: str | Path | None = None,
 ) -> dict[str, Any]:
-    """Improve the head of an adapted run with labels, and write the result as a new run.
+    """Test the guesses of an adapted run with labels, and write the result as a new run.
 
-    Only labelled images of which the run has no vector are embedded. All labels are used, except those of the
-    random sample, and of a test part that the run has measured with, or that the table or the folder
-    names.
+    Without labels, a run has guessed that flips, turns, a border or fine details do not matter. If the labels
+    contradict such a guess, the encoder is made again without it. Otherwise the new run has the same encoder.
 
     Args:
         run: a run of `adapt` or `refit`. It is not changed.
@@ -43,8 +42,7 @@ def refit(
         objects: masks, boxes or points, as for `adapt`; by default the run's.
 
     Returns:
-        The new summary. Its ``["adapted"]["refit"]`` has the cross-validated kNN accuracies ``with_labels``
-        and ``without_labels``, and counts the ``labels``, those ``held_out``, and the images ``embedded``.
+        The new summary. Its ``["adapted"]["refit"]`` names the guesses that were ``dropped``.
 
     Raises:
         UsageError: for a run of `pretrain`, fewer than two classes, or if ``out`` is taken.

@@ -300,7 +300,7 @@ def _adapted(run: Run) -> Iterator[str]:
         yield NOT_SCORED
     elif "refit" not in about:
         yield "Accuracy needs labels, so look at the most similar images in the report."
-    if about.get("labels_used") and "refit" not in about:
+    if about.get("labels_used") and "with_labels" not in about.get("refit", ()):  # its notes say so
         yield f"The head was solved with {about['labels_used']:,} labels; the frozen network saw none."
     taken = [one for one in about.get("fast", ()) if one["taken"]]
     if taken:

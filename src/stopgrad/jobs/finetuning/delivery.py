@@ -8,14 +8,14 @@ A run is finished once it has its summary, which is written last. All steps befo
 
 import shutil
 import zlib
-from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
-from stopgrad._utils.files import JsonObject, link_or_copy, remove_leftovers, to_json, whole_file, write_text
+from stopgrad._utils.files import JsonObject, remove_leftovers, to_json, write_text
 from stopgrad.errors import UsageError
 from stopgrad.labels.record.places import Places
 from stopgrad.labels.record.sharing import back_up
+from stopgrad.runs.copying import VECTORS, copy_between
 from stopgrad.runs.lineage import FILE as LINEAGE
 from stopgrad.runs.whereabouts import images_of, keep_images, links_for_copy
 from stopgrad.stored.run import Run, RunFolder
@@ -24,7 +24,6 @@ _ENCODER = (
     "metrics", "splits", "rescues", "start", "evaluation", "labelled", "given_labels", "inherited_labels",
     "neighbours", "cheap_head", "sheet", "exported", "not_classes",
 )  # fmt: skip
-_VECTORS = ("known_vectors", "cheap_vectors", "vectors")
 
 
 def checksum_of_run(run: Path) -> str | None:
@@ -42,7 +41,7 @@ def keep_teacher(folder: RunFolder, teacher: RunFolder) -> None:
     """Put the teacher's encoder into a new run until that is finished, in case the teacher is deleted."""
     if teacher.path not in (folder.teacher_run, (spare := spare_teacher(folder)).path):
         _copy_encoder(teacher, spare)
-        _copy([teacher.summary], teacher, spare)
+        copy_between([teacher.summary], teacher, spare)
 
 
 def find_teacher(folder: RunFolder, named: Path, about: JsonObject) -> RunFolder:
@@ -70,7 +69,7 @@ def _put_teacher_first(folder: RunFolder, named: Path) -> None:
     if not small.config.is_file():
         _keep_network(folder, small)
     _copy_encoder(teacher, folder)
-    _copy((getattr(teacher, name) for name in _VECTORS), teacher, folder)
+    copy_between((getattr(teacher, name) for name in VECTORS), teacher, folder)
     if (images := images_of(small)) is not None and images.found and images.place.is_dir():
         keep_images(folder, images.place)  # they may have moved since the teacher was made
     summary = {**Run(teacher.path).summary, "run": str(folder.path), "finetuned": about}
@@ -81,7 +80,7 @@ def _keep_network(folder: RunFolder, small: RunFolder) -> None:
     """Make the trained network a run of its own, with the same labels."""
     if folder.tensorboard.is_dir():
         folder.tensorboard.rename(small.tensorboard)
-    _copy([folder.log, folder.label_table, folder.path / LINEAGE], folder, small)
+    copy_between([folder.log, folder.label_table, folder.path / LINEAGE], folder, small)
     Places(folder.path, "").copy_to(inner := Places(small.path, ""))
     back_up(inner)
     _copy_encoder(folder, small)
@@ -94,18 +93,7 @@ def _copy_encoder(old: RunFolder, new: RunFolder) -> None:
         if path.is_dir():
             shutil.rmtree(path)
         path.unlink(missing_ok=True)
-    _copy(paths, old, new)
+    copy_between(paths, old, new)
     if links := links_for_copy(old, new.path):
         write_text(new.places, links.decode())
-    _copy([old.config], old, new)
-
-
-def _copy(paths: Iterable[Path], old: RunFolder, new: RunFolder) -> None:
-    """Copy those files and folders of a run that exist. Weights never change, so they are linked."""
-    for file in (file for path in paths for file in (path, *path.rglob("*")) if file.is_file()):
-        target = new.path / file.relative_to(old.path)
-        if file.suffix == ".safetensors":
-            link_or_copy(file, target)
-        else:
-            with whole_file(target) as temporary:
-                shutil.copyfile(file, temporary)
+    copy_between([old.config], old, new)

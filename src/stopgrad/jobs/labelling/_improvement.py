@@ -28,7 +28,7 @@ class Improvement(NamedTuple):
     """Which commands may run. `finetune` comes first, while labels can still be set aside to test it.
 
     Unless a network is delivered, `refit` drops the guesses that the labels contradict. Without such a guess
-    it does not run, because the classifier gains nothing from it.
+    it does not run, because it would keep the encoder.
     """
 
     refits: bool

@@ -22,7 +22,7 @@ from stopgrad.jobs.labelling._pool import Pool
 from stopgrad.labels.record.known import KnownLabels
 
 WITNESSES = 500
-"""Number of images without a label that help to find doubtful ones after `refit`."""
+"""Number of images without a label that help to find doubtful ones if the encoder has learned them."""
 
 
 class Scored(NamedTuple):
