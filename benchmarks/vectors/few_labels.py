@@ -88,7 +88,11 @@ class Folder:
         for row in choice.draw(labels, lots, LARGE_SAMPLE - labels.labelled_as(RANDOM).sum()):
             entries[row] = Entry(str(self.truth[row]), RANDOM)
         more = Labels.of(entries, self.size)
-        checks = self.checked(labels, lots), self.checked(labels, lots, stretch=True), self.checked(more, lots)
+        checks = (
+            self.checked(labels, lots),
+            self.checked(labels, lots, stretch=True),
+            self.checked(more, lots),
+        )
         classes, confidence = self.predicted(fit_classes(self.space, early).model, self.train)
         return checks, np.mean((confidence - (classes == self.truth))[~early.known])
 

@@ -8,6 +8,7 @@ import numpy as np
 import pytest
 
 import stopgrad as sg
+from stopgrad.errors import UsageError
 
 from ..prepared import draw
 from .conftest import rows_of
@@ -215,3 +216,22 @@ def test_a_class_stays_left_out_through_restarts_and_new_names(page):
             pass
     assert list(found["samples"][""]["classes"]) == ["a", "b"]
     assert page.post("rename", json={"old": "empty", "new": "a"}).json()["state"]["without"] == []
+
+
+def test_a_class_to_find_is_kept_with_the_labels_and_stated_alike_everywhere(page, stopgrad):
+    for wrong, says in (({"accuracy": 90, "find": "d"}, "label 'd'"), ({"find": "a"}, "--accuracy 90")):
+        with pytest.raises(UsageError, match=says):
+            sg.suggest("run", 5, FILE, **wrong, quiet=True)
+    stopgrad("label", "run", "--suggest=5", "--accuracy=80", "--find=a", "--out", FILE)
+    page.post("goal", json={"accuracy": 85})
+    go_on(page, "done")
+    page.post("rename", json={"old": "a", "new": "ring"})
+    stated = settled(page)
+    assert (stated["find"], stated["goal"]) == (["ring"], 0.85)
+    printed = stopgrad("classify", "run", "--out=c.csv", "--report=r.html").out
+    assert "% of the images of ring found" in stated["text"]
+    assert stated["text"] in printed
+    assert stated["text"] in Path("r.html").read_text("utf-8")
+    given = [row["class"] == "ring" for row in rows_of("c.csv") if row["class"] and kind(row["id"]) == "a"]
+    assert len(given) == COUNT // 3
+    assert stated["at_least"] >= 0.85

@@ -48,7 +48,7 @@ def test_counts_have_shares_and_draws_go_to_the_slide_without_labels(prepared):
         assert share == pytest.approx(0.5, abs=0.03)
     assert [result.shares["subfolder"][f"HE-0{at}"]["labels"] for at in (0, 3)] == [21, 0]
     assert result.new_samples is None
-    assert "shares, without empty, with 95 % intervals" in lines_of(result, with_shares=True)
+    assert "shares, without empty, with 95 % intervals" in "\n".join(lines_of(result, with_shares=True))
 
     asked = sg.suggest(run, 0, "l.csv", directed=4)
     assert [name[:5] for name in asked.directed] == ["HE-03"] * 4

@@ -51,3 +51,20 @@ def share_text(share: float, low: float, high: float) -> str:
         return UNKNOWN
     value, ends = in_percent(share), interval_text(low, high)
     return f"{value} %" if ends == value else f"{value} % ({ends})"
+
+
+def difference_text(value: float, low: float, high: float) -> str:
+    """Return a difference of shares with its interval, in points.
+
+    >>> difference_text(0.164, -0.0123, 0.371), difference_text(-0.02, -0.031, -0.0049)
+    ('+16 (-1.3 to +38)', '-2 (-3.1 to -0.49)')
+    """
+
+    def signed(share: float, if_above: Callable[[float], int], if_below: Callable[[float], int]) -> str:
+        size = in_percent(abs(share), if_above if share > 0 else if_below)
+        return size if size == "0" else "+-"[share < 0] + size
+
+    if says_nothing(low / 2, high / 2):
+        return UNKNOWN
+    ends = signed(low, math.floor, math.ceil), signed(high, math.ceil, math.floor)
+    return f"{signed(value, round, round)} ({' to '.join(ends)})"

@@ -166,15 +166,18 @@ class FixedTable:
         rows = self.drawn[self.drawn >= 0]
         return rows[labels.open[rows]]
 
-    def draws(self, labels: Labels, predicted: Ints | None = None) -> AuditSample:
+    def draws(self, labels: Labels, predicted: Ints | None = None, wanted: Mask | None = None) -> AuditSample:
         """Compare the `fixed` classes with the labels, up to the last draw that has an answer.
 
-        A class that was shown and confirmed is no answer.
+        A class that was shown and confirmed is no answer. With ``wanted`` (T,) classes, it is an error only
+        to take one of these for one of the rest, or the reverse.
         """
-        return self._compared(labels, self.fixed(labels, predicted))
+        return self._compared(labels, self.fixed(labels, predicted), wanted)
 
-    def _compared(self, labels: Labels, fixed: Ints) -> AuditSample:
+    def _compared(self, labels: Labels, fixed: Ints, wanted: Mask | None = None) -> AuditSample:
         is_error = labels.known & (labels.index != fixed)
+        if wanted is not None:
+            is_error &= (fixed < 0) | (wanted[labels.index] != wanted[fixed])
         is_answered = np.append(labels.known & (labels.asked != CONFIRMED), False)[self.drawn]
         count = int(np.flatnonzero(is_answered).max(initial=-1)) + 1 if (fixed >= 0).any() else 0
         wrong = (~is_answered | is_error[self.drawn])[:count]
@@ -183,9 +186,9 @@ class FixedTable:
         covered = ~labels.known & (fixed >= 0) & (self.turns >= max(count, 1))
         return AuditSample(self.pool[:count], found, wrong, covered)
 
-    def most_errors(self, labels: Labels, predicted: Ints | None = None) -> int:
+    def most_errors(self, labels: Labels, predicted: Ints | None = None, wanted: Mask | None = None) -> int:
         """Return the upper bound for the number of wrong classes in the `delivered` table."""
-        draws = self.draws(labels, predicted)
+        draws = self.draws(labels, predicted, wanted)
         return draws.most_errors(self.risk) + int((~labels.known & ~draws.covered).sum())
 
 
@@ -197,19 +200,47 @@ class Audit:
     Args:
         accuracy: the share of the rows that must be right, such as 0.99, or the same in percent.
         seed: of the random draws; by default they cannot be foreseen.
+        find: a class, or several that count together. ``accuracy`` is then the share of their rows that must
+            be found, and other mistakes do not count.
 
     Examples:
         >>> Audit(99).accuracy
         0.99
     """
 
-    def __init__(self, accuracy: float, seed: int | None = None) -> None:
+    find: tuple[str, ...] = ()
+
+    def __init__(self, accuracy: float, seed: int | None = None, find: object = ()) -> None:
+        self.find = tuple(dict.fromkeys(map(str, np.atleast_1d(np.array(find, object)))))
         self.accuracy = accuracy / 100 if accuracy > 1 else accuracy
         if not 0.5 <= self.accuracy <= 1:
             raise UsageError(f"accuracy: give 50 to 100 %, such as 99, not {accuracy:g}")
         self.random = np.random.default_rng(seed)
         self.table: FixedTable | None = None
         self._vectors: int | None = None
+
+    @classmethod
+    def for_goal(cls, accuracy: float | None, find: object) -> "Audit | None":
+        """Return the audit that the arguments of a command ask for, if any."""
+        if accuracy is None and cls(1, find=find).find:
+            raise UsageError("--find: say how many percent must be found, such as --accuracy 90")
+        return None if accuracy is None else cls(accuracy, find=find)
+
+    def wanted(self, labels: Labels) -> Mask | None:
+        """Return which of the labels' classes (T,) are to be found, also under a new name; None for none."""
+        wanted = np.isin(labels.classes, self.find)
+        if self.table is not None and (gone := set(self.find).difference(labels.classes)):
+            numbers = self.table._numbers(labels)[:-1][np.isin(self.table.classes, list(gone))]
+            wanted[numbers[numbers >= 0]] = True
+        return wanted if wanted.any() else None
+
+    def check_classes(self, labels: Labels) -> None:
+        """Raise `UsageError` unless each class to find has a label, and another class has one too."""
+        if missing := [name for name in self.find if name not in labels.classes]:
+            have = f", or choose from {', '.join(labels.classes)}" if labels.classes else ""
+            raise UsageError(f"find: no image has the label '{missing[0]}'; label one first{have}")
+        if self.find and len(self.find) == len(labels.classes):
+            raise UsageError("find: these are all classes; leave one out")
 
     def check_rows(self, vectors: Tensor) -> None:
         """Raise `UsageError` unless the vectors (N, D) are those that the first call was given."""

@@ -4,10 +4,13 @@ Checking the likeliest errors removes them. An audit only measures, and it is th
 left. So images are checked as long as each one saves more than one draw of the audit. The confidences steer
 this, but the statement about the table does not depend on them.
 
-Shapes: N images.
+The goal may also be to find most images of some classes. Then only mistakes between these and the rest count.
+
+Shapes: N images, T classes.
 """
 
 import math
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import TypedDict
@@ -17,11 +20,12 @@ from numpy.typing import NDArray
 from scipy.special import rel_entr, softmax
 from torch import Tensor
 
+from stopgrad._utils.percent import in_percent
 from stopgrad.classifiers.audit import RISK, Audit, AuditSample, FixedTable
 from stopgrad.classifiers.choice import BEFORE_RANDOM
 from stopgrad.classifiers.classifier import Fit
-from stopgrad.classifiers.labels import Ints, Labels
-from stopgrad.classifiers.trust import ClassFigures, share_of
+from stopgrad.classifiers.labels import Ints, Labels, Mask
+from stopgrad.classifiers.trust import ClassFigures, is_easy, share_of
 from stopgrad.evaluation.intervals import Interval
 
 Floats = NDArray[np.float64]
@@ -34,6 +38,17 @@ OVERHEAD = 1.0
 """What the logarithm of the evidence loses because the audit does not know the number of errors."""
 FEWEST_CHECKS = 0.05
 """Share of the remaining work below which checking is not worth another round."""
+THIRD = 0.05
+"""Share of an image's doubt that goes to other classes than its best two."""
+
+
+class Found(TypedDict):
+    """With 95 % confidence: the share of a class's images that the table gives that class ``at_least``, and
+    the most that are ``missing``."""
+
+    at_least: float
+    missing: int
+    text: str
 
 
 class TableFigures(TypedDict):
@@ -42,7 +57,9 @@ class TableFigures(TypedDict):
     goal: float
     """The accuracy that was asked for."""
     at_least: float
-    """The share of right classes, with 95 % confidence."""
+    """The share of right classes, with 95 % confidence. With classes to ``find``, the share that is found."""
+    find: list[str]
+    """The classes that the goal is about; none if it is about all rows."""
     text: str
     """The same as a sentence."""
     stage: str
@@ -59,6 +76,11 @@ class TableFigures(TypedDict):
     """The same for random images."""
 
 
+def second_of(scores: Tensor) -> Ints:
+    """Return the class (N,) with the second best of the scores (N, T)."""
+    return scores.topk(2).indices[:, 1].numpy()
+
+
 def has_enough(labels: Labels) -> bool:
     """Whether the labels are enough to tell where the errors are."""
     return len(labels.classes) > 1 and bool(labels.known.sum() >= BEFORE_RANDOM or labels.known.all())
@@ -66,25 +88,33 @@ def has_enough(labels: Labels) -> bool:
 
 @dataclass(frozen=True, eq=False)
 class Checking:
-    """The work towards the accuracy ``goal``, with the classes and confidences (N,) of the latest fit."""
+    """The work towards the accuracy ``goal``, with the classes and confidences (N,) of the latest fit.
+
+    With ``wanted`` (T,) classes, the goal is the share of their images to find. ``second`` (N,) are the next
+    best classes, which tell where such images may hide.
+    """
 
     labels: Labels
     predicted: Ints
     confidence: Floats
     goal: float
     audit: FixedTable | None = None
+    wanted: Mask | None = None
+    second: Ints | None = None
 
     @classmethod
-    def of(cls, labels: Labels, predicted: Ints, confidence: Floats, audit: Audit) -> "Checking":
+    def of(
+        cls, labels: Labels, predicted: Ints, confidence: Floats, audit: Audit, second: Ints | None = None
+    ) -> "Checking":
         """Return the work that an audit still needs."""
-        return cls(labels, predicted, confidence, audit.accuracy, audit.table)
+        return cls(labels, predicted, confidence, audit.accuracy, audit.table, audit.wanted(labels), second)
 
     @classmethod
     def of_fit(cls, fit: Fit, vectors: Tensor, labels: Labels, audit: Audit) -> "Checking":
         """Do `of` with the classes and confidences that a fit gives its own vectors (N, D)."""
         outputs, scores = fit.model.predict_with_scores(vectors)
         confidence = fit.table_confidence(scores, outputs["unfamiliar"])
-        return cls.of(labels, outputs["class"].numpy(), confidence.double().numpy(), audit)
+        return cls.of(labels, outputs["class"].numpy(), confidence.double().numpy(), audit, second_of(scores))
 
     def ask(self, count: int, audit: Audit) -> tuple[Ints, TableFigures]:
         """Return up to ``count`` rows to look at next, and the figures. Any draws are added to ``audit``."""
@@ -117,6 +147,14 @@ class Checking:
         chances = np.where(self._tested == self.predicted, doubt, np.maximum(doubt, self.confidence))
         return np.where(self.labels.known, 0, chances)
 
+    @cached_property
+    def _chance_to_count(self) -> Floats:
+        """The chance (N,) of an error that counts against the goal."""
+        if (wanted := self.wanted) is None or self.second is None:
+            return self.chance_wrong
+        rival = np.where(self._tested == self.predicted, self.second, self.predicted)
+        return self.chance_wrong * np.where(wanted[rival] != wanted[self._tested], 1, THIRD)
+
     @property
     def delivered_confidence(self) -> Floats:
         """The confidence (N,) in the delivered classes of the images without a label."""
@@ -124,12 +162,13 @@ class Checking:
 
     def figures(self) -> TableFigures:
         """Return the statement about the table, and the work that is left."""
-        at_least = 1 - self._most_errors / len(self.predicted)
+        at_least, text = self._statement()
         checks, draws = self._plan
         return TableFigures(
             goal=self.goal,
             at_least=at_least,
-            text=f"at least {_rounded_down(at_least)} % right, with {100 * (1 - RISK):g} % confidence",
+            find=self._names(self.wanted),
+            text=text,
             stage=self.stage,
             audited=self._audited,
             unanswered=len(self.gaps),
@@ -138,12 +177,66 @@ class Checking:
             to_audit=draws,
         )
 
+    def _statement(self) -> tuple[float, str]:
+        """Return the share that the goal is about, and its sentence. No accuracy hides a rare class."""
+        sure = f"with {100 * (1 - RISK):g} % confidence"
+        if self.wanted is not None:
+            found = self._found(self.wanted, self._most_errors)
+            kind = " or ".join(self._names(self.wanted))
+            says = f"at least {_rounded_down(found['at_least'])} % of the images of {kind} found, {sure}"
+            return found["at_least"], f"{says} (missing: at most {found['missing']:,})"
+        at_least = 1 - self._most_errors / len(self.predicted)
+        text = f"at least {_rounded_down(at_least)} % right, {sure}"
+        if self.states_recall:
+            sizes = np.bincount(self.delivered, minlength=len(self.labels.classes))
+            usual, rest = (
+                sizes.max() / sizes.sum(),
+                self._found(np.arange(len(sizes)) != sizes.argmax(), self._most_errors),
+            )
+            text += (
+                f" (but {in_percent(usual)} % are {self.labels.classes[sizes.argmax()]}, and of the others "
+                f"at least {_rounded_down(rest['at_least'])} % are found)"
+            )
+        return at_least, text
+
+    @property
+    def states_recall(self) -> bool:
+        """Whether the statement says how much is found: as its goal, or since its accuracy `is_easy`."""
+        errors, largest = self._most_errors, np.bincount(self.delivered).max()
+        total = len(self.predicted)
+        return self.wanted is not None or (
+            self._bounds_shares and is_easy(1 - errors / total, largest / total)
+        )
+
+    def found(self, sums: Mapping[str, Sequence[str]]) -> dict[str, Found] | None:
+        """Return how much of each class, and of some ``sums`` of classes, is found; None before an audit."""
+        if not self._bounds_shares:
+            return None
+        members = {name: [name] for name in self.labels.classes} | dict(sums)
+        aim = self._names(self.wanted)
+        masks = {name: np.isin(self.labels.classes, own) for name, own in members.items()}
+        return {
+            name: self._found(own, self._most_errors if self._names(own) == aim else self._all_errors)
+            for name, own in masks.items()
+        }
+
+    def _found(self, members: Mask, errors: int) -> Found:
+        """Return the worst case for some classes (T,), if so many ``errors`` are false alarms or misses."""
+        given, is_open = members[self.delivered], ~self.labels.known
+        alarms = np.arange(min(errors, (given & is_open).sum()) + 1)
+        hits, misses = given.sum() - alarms, np.minimum(errors - alarms, (~given & is_open).sum())
+        at_least = 1 - float((misses / np.maximum(hits + misses, 1)).max())
+        return Found(at_least=at_least, missing=int(misses[0]), text=f"{_rounded_down(at_least)} %")
+
+    def _names(self, members: Mask | None) -> list[str]:
+        return [] if members is None else [self.labels.classes[number] for number in np.flatnonzero(members)]
+
     def with_shares(self, classes: list[ClassFigures]) -> list[ClassFigures]:
         """Return the figures of the classes, with the audit's interval of a share where that is narrower.
 
         The size of a class in the table is off by no more than the number of errors.
         """
-        labels, errors, total = self.labels, self._most_errors, len(self.predicted)
+        labels, errors, total = self.labels, self._all_errors, len(self.predicted)
         if not self._bounds_shares:
             return classes
         sizes, known = (
@@ -163,7 +256,7 @@ class Checking:
 
     @property
     def counts_predictions(self) -> bool:
-        """Whether `with_shares` counts any class of the latest fit, and not only labels and fixed classes."""
+        """Whether the figures count any class of the latest fit, and not only labels and fixed classes."""
         is_free = ~self.labels.known
         if self.audit is not None and self._audited:
             is_free &= self.audit.fixed(self.labels, self.predicted) < 0
@@ -212,11 +305,13 @@ class Checking:
 
     @property
     def _allowed(self) -> int:
+        if self.wanted is not None:  # at worst, all errors are misses
+            return math.floor((1 - self.goal) / self.goal * self.wanted[self.delivered].sum() + 1e-9)
         return math.floor((1 - self.goal) * len(self.predicted) + 1e-9)
 
     @cached_property
     def _draws(self) -> AuditSample | None:
-        return None if self.audit is None else self.audit.draws(self.labels, self.predicted)
+        return None if self.audit is None else self.audit.draws(self.labels, self.predicted, self.wanted)
 
     @property
     def _audited(self) -> int:
@@ -226,13 +321,18 @@ class Checking:
     def _most_errors(self) -> int:
         if self.audit is None:
             return int((~self.labels.known).sum())
-        return self.audit.most_errors(self.labels, self.predicted)
+        return self.audit.most_errors(self.labels, self.predicted, self.wanted)
+
+    @cached_property
+    def _all_errors(self) -> int:
+        """The `_most_errors` between any classes."""
+        return self._most_errors if self.wanted is None else replace(self, wanted=None)._most_errors
 
     @cached_property
     def _order(self) -> Ints:
         """The images without a label. Those that the audit does not cover come first."""
         uncovered = False if self._draws is None or self._is_outdated else ~self._draws.covered
-        chances = self._afresh.chance_wrong if self._is_outdated else self.chance_wrong
+        chances = (self._afresh if self._is_outdated else self)._chance_to_count
         rows = np.flatnonzero(~self.labels.known)
         return rows[np.argsort(-(chances + uncovered)[rows], kind="stable")]
 
@@ -240,7 +340,7 @@ class Checking:
     def _afresh(self) -> "Checking":
         """The same with a new audit of the latest classes."""
         audit = FixedTable.begin(self.labels, self.predicted, self.audit)
-        return Checking(self.labels, self.predicted, self.confidence, self.goal, audit)
+        return replace(self, audit=audit)
 
     @cached_property
     def _without_gaps(self) -> "Checking | None":
@@ -279,7 +379,9 @@ class Checking:
         assert draws is not None
         uncovered = ~self.labels.known & ~draws.covered
         allowed = self._allowed - int((uncovered & ~is_open).sum())
-        chances = self.chance_wrong * _correction(draws, float(self.chance_wrong[draws.covered].sum()))
+        chances = self._chance_to_count * _correction(
+            draws, float(self._chance_to_count[draws.covered].sum())
+        )
         ordered = np.sort(chances[draws.covered & is_open])[::-1]
         errors = chances[draws.covered].sum() - np.append(0, ordered.cumsum())  # after so many checks
         pool = draws.covered.sum() - np.arange(len(errors))

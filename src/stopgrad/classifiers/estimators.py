@@ -397,6 +397,7 @@ class Regressor(_FewLabels, RegressorMixin, BaseEstimator):
 
 def _checking(fit: Fit, vectors: Tensor, labels: Labels, audit: Audit) -> Checking:
     audit.check_rows(vectors)
+    audit.check_classes(labels)
     return Checking.of_fit(fit, vectors, labels, audit)
 
 

@@ -8,7 +8,7 @@ labels of all of them. A sample's own random labels then correct it, as in predi
 Shapes: N images, L tested labels, T classes, G samples, B bins of log-odds, R corrections, K levels.
 """
 
-from collections.abc import Hashable, Sequence
+from collections.abc import Hashable, Mapping, Sequence
 from functools import cache
 from typing import NamedTuple, TypedDict
 
@@ -84,8 +84,19 @@ class SampleShares(NamedTuple):
         """Return the same without the shares of samples whose number (G,) of counted ``images`` is 0."""
         return SampleShares(*(np.where(images[:, None] > 0, one, np.nan) for one in self))
 
-    def named(self, labels: Labels, samples: Ints, names: Sequence[str]) -> dict[str, SampleFigures]:
-        """Return the figures of each of the ``samples`` (N,) under its name."""
+    def summed(self, members: Mask) -> "SampleShares":
+        """Return the share (G, 1) of some classes (T,) together. The other classes bound it too."""
+        value, low, high = (one[:, members].sum(1, keepdims=True) for one in self)
+        fewest, most = (np.nansum(one[:, ~members], axis=1, keepdims=True) for one in self[1:])
+        low, high = np.maximum(low, 1 - most), np.minimum(high, 1 - fewest)
+        return SampleShares(value, np.minimum(low, value), np.maximum(high, value))
+
+    def named(
+        self, labels: Labels, samples: Ints, names: Sequence[str], sums: Mapping[str, Sequence[str]] = {}
+    ) -> dict[str, SampleFigures]:
+        """Return the figures of each of the ``samples`` (N,) under its name. ``sums`` follow the classes."""
+        added = (self.summed(np.isin(labels.classes, members)) for members in sums.values())
+        columns = np.concatenate([np.stack(one, axis=2) for one in (self, *added)], axis=1)
         sizes = np.stack([np.bincount(samples, one) for one in (None, labels.known, labels.blind)], axis=1)
         return {
             name: SampleFigures(
@@ -94,12 +105,14 @@ class SampleShares(NamedTuple):
                 random=blind,
                 classes={
                     label: Share(share=value, low=low, high=high)
-                    for label, (value, low, high) in zip(labels.classes, shares.tolist(), strict=True)
+                    for label, (value, low, high) in zip(
+                        (*labels.classes, *sums), shares.tolist(), strict=True
+                    )
                     if value == value
                 },
             )
             for name, (images, known, blind), shares in zip(
-                names, sizes.astype(int).tolist(), np.stack(self, axis=2), strict=True
+                names, sizes.astype(int).tolist(), columns, strict=True
             )
         }
 

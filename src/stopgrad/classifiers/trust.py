@@ -87,6 +87,20 @@ def untested_note(model: Model) -> str:
     return f"{labels} could test this classifier, so its confidence may be far from its accuracy"
 
 
+def is_easy(accuracy: float, largest: float) -> bool:
+    """Return whether always naming the largest class, which has this share, nearly reaches an accuracy."""
+    return bool(largest > 0.5 and accuracy - largest <= 0.1 and 1 - largest <= 5 * (1 - accuracy))
+
+
+def _baseline(labels: Labels, accuracy: Estimate | None, shares: list[Estimate | None]) -> str | None:
+    """Return a sentence that belongs beside an accuracy on the random sample, if that `is_easy`."""
+    values = [share["value"] if share else 0 for share in shares]
+    if accuracy is None or not is_easy(accuracy["low"], max(values)):
+        return None
+    name = labels.classes[values.index(max(values))]
+    return f"Calling every image {name} would do nearly as well, so judge by the recall of the other classes."
+
+
 def proportion(hits: float, count: float) -> Interval:
     """Return hits / count with the exact interval of Clopper and Pearson (1934)."""
     low = betaincinv(hits, count - hits + 1, 0.025) if hits else 0
@@ -151,7 +165,8 @@ def assess(
     return {
         "accuracy": accuracy,
         "headline": accuracy and _headline(accuracy),
-        "verdict": verdict,
+        "baseline": (baseline := _baseline(labels, accuracy, shares)),
+        "verdict": " ".join(filter(None, [verdict, baseline])),
         "random_needed": needed,
         "new_groups": None if groups is None else new_groups.with_baseline(),
         "cross_validated": crossed,

@@ -17,6 +17,8 @@ def lines_of(result: dict[str, Any], with_shares: bool = False) -> list[str]:
     lines += [f"{result['images']:,} images{where}, {how}", ""]
     if result["classes"]:
         lines += _classes(result["classes"], result["scored_on"])
+    if found := result.get("found"):
+        lines += _found(found)
     printed = list[object]()
     for way, parts in result["counts"].items():
         if (way != "subfolder" or "batch" not in result["counts"]) and parts not in printed:
@@ -24,6 +26,9 @@ def lines_of(result: dict[str, Any], with_shares: bool = False) -> list[str]:
             printed.append(parts)
     if with_shares and result["shares"]:
         lines += _shares(result["shares"], result["without"])
+    for way, comparison in result["comparisons"].items():
+        if with_shares or result["report"] or comparison["differences"]:
+            lines += _comparison(way, comparison)
     if batches := result.get("batches"):
         lines += _batches(batches)
     return lines + [f"{name:<17}{text}" for name, text in _facts(result).items()]
@@ -56,6 +61,22 @@ def _classes(classes: list[dict[str, Any]], scored_on: str | None) -> list[str]:
         if set(cells := [one[key]["cell"] if one[key] else "?" for one in classes]) != {"?"}:
             columns.append([heading, *cells])
     return [*_aligned(columns), *_legend(columns), ""]
+
+
+def _found(found: dict[str, Any]) -> list[str]:
+    from stopgrad.report.conclusions import found_table
+
+    return ["in this table, with 95 % confidence", *_aligned(list(zip(*found_table(found), strict=True))), ""]
+
+
+def _comparison(way: str, comparison: dict[str, Any]) -> list[str]:
+    from stopgrad.report.conclusions import difference_table, unit_of
+
+    head, *rows = difference_table(way, comparison)
+    if len(rows) > 2 * CLASSES:
+        rows = [row for row, one in zip(rows, comparison["differences"], strict=True) if one["differs"]]
+    table = _aligned(list(zip(head, *rows, strict=True))) if rows else []
+    return [f"compared by {way}{unit_of(comparison)}. {comparison['says']}", *table, ""]
 
 
 def _legend(columns: Sequence[Sequence[str]]) -> list[str]:
@@ -98,7 +119,8 @@ def _shares(shares: dict[str, Any], without: list[str]) -> list[str]:
     of = f", without {' and '.join(without)}" if without else ""
     names = [part or ("folder" if way == "all" else "(none)") for part in parts]
     columns.insert(0, [way, *names])
-    return [f"shares{of}, with 95 % intervals", *_aligned(columns), *_legend(columns), ""]
+    head = f"shares{of}, with 95 % intervals. These are about your images, and no test of a difference"
+    return [head, *_aligned(columns), *_legend(columns), ""]
 
 
 def _aligned(columns: Sequence[Sequence[str]]) -> list[str]:

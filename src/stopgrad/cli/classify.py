@@ -65,6 +65,12 @@ def classify(
         Path | None, typer.Option(help="Copy the images into this folder, with a subfolder for each class.")
     ] = None,
     link: Annotated[bool, typer.Option("--link", help="With --folders: make links, not copies.")] = False,
+    sums: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--sum", metavar="NAME=CLASS,CLASS", help="Also count some classes together. It can be repeated."
+        ),
+    ] = None,
 ) -> None:
     """Give every image a class, and estimate the accuracy.
 
@@ -72,6 +78,11 @@ def classify(
     """
     if not (out or report or folders or counts or onnx):
         raise UsageError("classify: say what to write, such as --out classes.csv or --report result.html")
+    if wrong := [text for text in sums or () if "=" not in text]:
+        raise UsageError(
+            f"--sum {wrong[0]}: name the sum and its classes, as in --sum infected=ring,schizont"
+        )
+    members = {name.strip(): own for name, _, own in (text.partition("=") for text in sums or ())}
     check_paths(run, data)
     with at_work(quiet, only="classifying.classify"):
         from stopgrad.jobs.classifying.classify import classify as job
@@ -80,6 +91,6 @@ def classify(
         result = job(
             run, out, images, labels=labels, classifier=classifier, onnx=onnx, counts=counts, device=device,
             exact=exact, batch=batch, align=align, without=without or (), report=report, folders=folders,
-            link=link,
+            link=link, sums=members,
         )  # fmt: skip
-    show(result, as_json, lines_of(result, with_shares=bool(counts or without)) + remarks(result))
+    show(result, as_json, lines_of(result, with_shares=bool(counts or without or sums)) + remarks(result))

@@ -70,6 +70,13 @@ def label(
             help="Check and audit until the table is shown to be so accurate.",
         ),
     ] = None,
+    find: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="CLASS",
+            help="With --accuracy: show that so much of this class is found. Repeat it for several together.",
+        ),
+    ] = None,
     directed: Annotated[
         int,
         typer.Option(
@@ -91,7 +98,7 @@ def label(
     check_paths(data=data)
     images = with_sets(data, sets, tile, objects)
     shared: dict[str, Any] = {"labels": labels, "device": device, "time": time, "weights": weights}
-    shared |= {"classifier": classifier, "accuracy": accuracy}
+    shared |= {"classifier": classifier, "accuracy": accuracy, "find": find or ()}
     names_table = out is not None and out.suffix.lower() == ".csv"
     if suggest is None and not names_table and not (random or directed or by or without):
         with at_work(quiet):  # it also spares the page long pauses for garbage collection

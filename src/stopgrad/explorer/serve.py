@@ -119,6 +119,7 @@ def label(
     out: str | Path | None = None, time: str | float | None = None, weights: "Names" = None,
     model: "nn.Module | None" = None, classifier: str | Path | None = None, accuracy: float | None = None,
     objects: str | Path | None = None,
+    find: "str | Sequence[str]" = (),
 ) -> LabelServer | None:  # fmt: skip
     """Serve the page for labelling on this machine. Most images are embedded while you label.
 
@@ -143,6 +144,7 @@ def label(
         classifier: the saved classifier whose labels and classes the new ones add to, or "none". For other
             images than the run's, the default is the run's.
         accuracy: such as 99, the percent of the table that the view "Check" is to show to be right.
+        find: a class, or several that count together. ``accuracy`` is then the percent of them to find.
 
     Examples:
         >>> page = sg.label("runs/first", labels="labels.csv", block=False)  # doctest: +SKIP
@@ -158,7 +160,7 @@ def label(
                 from stopgrad.jobs.labelling.commands import described, warnings
                 from stopgrad.label_page.device_lock import DEVICE
                 from stopgrad.label_page.opening import open_page
-            audit = None if accuracy is None else Audit(accuracy)
+            audit = Audit.for_goal(accuracy, find)
             adapting = {"out": out, "time": time, "weights": weights}
             with DEVICE.for_request():  # another page of this program may be at work
                 page = open_page(
@@ -172,7 +174,7 @@ def label(
                     classifier=classifier,
                 )
             if audit is not None:
-                page.work.checker.aim_at(audit.accuracy)
+                page.work.checker.aim_at(audit.accuracy, audit.find)
             for warning in warnings(page.work):
                 note(warning)
             for file in page.work.skipped():

@@ -66,19 +66,29 @@ def samples_of(
 
 
 def count_parts(
-    parts: Sequence[str], column: Sequence[str], classes: Sequence[str]
+    parts: Sequence[str],
+    column: Sequence[str],
+    classes: Sequence[str],
+    sums: Mapping[str, Sequence[str]] = {},
 ) -> dict[str, dict[str, int]]:
-    """Return the size of each class in each part."""
+    """Return the size of each class, and of each of their ``sums``, in each part."""
     found = defaultdict[str, Counter[str]](Counter)
     for part, name in zip(parts, column, strict=True):
         found[part][name] += 1
-    return {part: {name: found[part][name] for name in classes} for part in sorted(found, key=natural)}
+    members = {name: [name] for name in classes} | dict(sums)
+    return {
+        part: {name: sum(found[part][one] for one in own) for name, own in members.items()}
+        for part in sorted(found, key=natural)
+    }
 
 
-def count_columns(counts: Counts, shares: Shares, column: Sequence[str]) -> dict[str, list[Any]]:
+def count_columns(
+    counts: Counts, shares: Shares, column: Sequence[str], sums: Mapping[str, Sequence[str]] = {}
+) -> dict[str, list[Any]]:
     """Return a table with a row for each part and class. It begins with the whole folder."""
     whole = dict(Counter(column))
     whole |= {name: 0 for name in shares[ALL][""]["classes"] if name not in whole}
+    whole |= {name: sum(whole.get(one, 0) for one in members) for name, members in sums.items()}
     rows: list[dict[str, Any]] = [
         {
             "by": way,

@@ -12,7 +12,7 @@ from stopgrad.adaptation.labels import USUAL, Stretch
 from stopgrad.classifiers import trust
 from stopgrad.classifiers._joined_groups import MOST_JOINED, are_most_joined, joined_groups
 from stopgrad.classifiers.cascade import Gate
-from stopgrad.classifiers.checking import Checking
+from stopgrad.classifiers.checking import Checking, second_of
 from stopgrad.classifiers.classifier import Fit, fit_classes
 from stopgrad.classifiers.held_out import HeldOut, Stretched
 from stopgrad.classifiers.labels import Ints
@@ -27,7 +27,7 @@ UNFAMILIAR, DOUBTFUL, UNREADABLE, UNSURE = "unfamiliar", "doubtful label", "unre
 """The values of the column ``flag``."""
 FIGURES = (
     "classes", "accuracy", "headline", "random_needed", "new_groups", "cross_validated", "scored_on",
-    "calibrated", "error", "this_table", "decided_by",
+    "calibrated", "error", "this_table", "decided_by", "found", "baseline",
 )  # fmt: skip
 """The entries of the result that only some kinds of predictions have."""
 
@@ -49,6 +49,8 @@ class Predictions(NamedTuple):
     """(N, T), which have decided the classes."""
     held: HeldOut | None = None
     """Of a new classifier."""
+    checking: Checking | None = None
+    """The work of its audit, if any."""
 
 
 def fitted(embedded: EmbeddedImages, known: KnownLabels) -> Predictions:
@@ -88,14 +90,19 @@ def from_fit(
     predicted = np.array([numbers[name] for name in columns["class"]])
     figures = figures_of(fit, known, predicted)
     figures["calibrated"] = fit.is_calibrated
+    checking = None
     if known.audit is not None:
-        checking = Checking.of(labels, predicted, np.array(columns["confidence"]), known.audit)
+        checking = Checking.of(
+            labels, predicted, np.array(columns["confidence"]), known.audit, second_of(scores)
+        )
         figures.update(this_table=checking.figures(), classes=checking.with_shares(figures["classes"]))
         columns["class"] = [labels.classes[number] for number in checking.delivered]
         columns["confidence"] = checking.delivered_confidence.round(4).tolist()
     sizes = Counter(columns["class"])
     figures["classes"] = [{**one, "images": sizes[one["name"]]} for one in figures["classes"]]
-    return Predictions(fit.model, columns, figures, groups=fit.groups, scores=scores, held=fit.held)
+    return Predictions(
+        fit.model, columns, figures, groups=fit.groups, scores=scores, held=fit.held, checking=checking
+    )
 
 
 def figures_of(fit: Fit, known: KnownLabels, predicted: Ints | None = None) -> dict[str, Any]:

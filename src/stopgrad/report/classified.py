@@ -7,10 +7,11 @@ from html import escape
 from typing import NamedTuple
 
 from stopgrad._utils.files import JsonObject
-from stopgrad._utils.percent import UNKNOWN, share_text
+from stopgrad._utils.percent import UNKNOWN, in_percent, share_text
 from stopgrad.data.usual_names import counted
 from stopgrad.report.batches import batch_table
-from stopgrad.report.figures.samples import share_panels, value_boxes
+from stopgrad.report.conclusions import difference_table, found_table, noun_of, unit_of
+from stopgrad.report.figures.samples import condition_panels, share_panels, value_boxes
 from stopgrad.report.page import frame, panel, section
 from stopgrad.report.sections import note, table, text
 
@@ -19,6 +20,7 @@ PANELS, MOST_POINTS, MOST_CELLS = 12, 40_000, 4000
 LABELLED = "labelled"
 AS_TRUE = "All figures take the labels as true."
 RANGES = "Ranges are 95 % intervals, and ? marks a figure that is too uncertain to tell."
+NO_TEST = "They are about these images, and are no test of a difference."
 SAVE = "The camera button above the figure saves it as SVG."
 
 
@@ -56,9 +58,10 @@ class Content(NamedTuple):
 def render(content: Content) -> str:
     """Return the whole page."""
     figure = _shares if content.result["classes"] else _values
-    samples = {way: figure(content, way) for way in content.samples}
+    compared = {way: _comparison(content, way) for way in content.result["comparisons"]}
+    samples = compared | {way: figure(content, way) for way in content.samples if way not in compared}
     sections = [
-        *([section("result", "Result", _class_table(content))] if content.result["classes"] else []),
+        *([section("result", "Result", _result(content))] if content.result["classes"] else []),
         *(
             section(way.replace(" ", "-"), f"Each {noun_of(way)}", drawn)
             for way, drawn in samples.items()
@@ -81,16 +84,6 @@ def _fields(pictures: Mapping[str, str]) -> str:
         for name, picture in pictures.items()
     )
     return note("These fields have the most objects of the rarest classes, or are random.") + "".join(shown)
-
-
-def noun_of(way: str) -> str:
-    """Return what a sample is called in a sentence, for a way to divide the images.
-
-    >>> noun_of("well"), noun_of("level1")
-    ('well', 'folder of level 1')
-    """
-    kind = way.rstrip("0123456789")
-    return way if kind == way else f"{kind.replace('level', 'folder')} of level {way.removeprefix(kind)}"
 
 
 def _title(content: Content) -> str:
@@ -127,10 +120,11 @@ def _statements(result: JsonObject) -> dict[str, str]:
     said = {"This table": own}
     if accuracy := result["accuracy"]:
         right = f"{accuracy['text']} right (95 % interval), from {accuracy['images']:,} random images."
-        said["New images like these"] = right
+        said["New images like these"] = " ".join(filter(None, [right, result["baseline"]]))
     elif crossed := result["cross_validated"]:
         said["New images like the labelled ones"] = (
-            f"{crossed['text']} right (95 % interval), in a cross-validation of {crossed['images']:,} labels."
+            f"{crossed['text']} right (95 % interval), in a cross-validation of {crossed['images']:,} "
+            f"labels. The largest class has {in_percent(crossed['baseline'])} % of them."
         )
     elif error := result["error"]:
         said["New images like the labelled ones"] = (
@@ -144,7 +138,7 @@ def _statements(result: JsonObject) -> dict[str, str]:
         said[f"Images of a new {apart['by']}"] = (
             f"{apart['text']} right, without any label of their own {apart['by']}."
         )
-    return said
+    return said | {f"Compared by {noun_of(way)}": one["says"] for way, one in result["comparisons"].items()}
 
 
 def _classes(content: Content) -> str:
@@ -181,12 +175,13 @@ def _shares(content: Content, way: str) -> str:
     result = content.result
     samples = {name or "(none)": one for name, one in result["shares"][way].items()}
     counted_in = {name for one in samples.values() for name in one["classes"]}
-    classes = [one["name"] for one in _by_size(result) if one["name"] in counted_in]
+    classes = [name for name in _in_order(result) if name in counted_in]
     if not classes:
         return ""
     reading = (
         f"The share of each class among the images of each {noun_of(way)}{_without(result)}. The bars are "
-        f"95 % intervals, which include the classifier's errors. Each panel has its own scale. {SAVE}"
+        f"95 % intervals, which include the classifier's errors. {NO_TEST} Each panel has its own scale. "
+        f"{SAVE}"
     )
     drawn = classes[: MOST_POINTS // len(content.samples) // len(samples)]
     parts = [drawn[start : start + PANELS] for start in range(0, len(drawn), PANELS)]
@@ -199,13 +194,46 @@ def _shares(content: Content, way: str) -> str:
     if len(samples) * len(classes) > MOST_CELLS:
         shown = f"The figures show {len(drawn):,} of {len(classes):,} classes. " * (drawn != classes)
         return page + note(f"{shown}stopgrad classify --counts writes all the numbers to a table.")
+    return f"{page}<details><summary>The numbers</summary>{_numbers(samples, way, classes)}</details>"
+
+
+def _comparison(content: Content, way: str) -> str:
+    """Show the samples of each condition, and the differences. Pooled intervals would look like a test."""
+    result = content.result
+    comparison, pooled = result["comparisons"][way], result["shares"][way]
+    classes = [name for name in _in_order(result) if any(name in one["classes"] for one in pooled.values())]
+    page = f"<p>{escape(comparison['says'])}</p>"
+    if any(comparison["samples"].values()):
+        reading = (
+            f"Each point is one {noun_of(comparison['unit'])}{_without(result)}, and each line their mean."
+        )
+        figure = condition_panels(comparison["samples"], classes[:PANELS], _share, content.colours)
+        page += panel("", figure, f"{reading} {SAVE}", width=720)
+    head, *rows = ([*map(escape, row)] for row in difference_table(noun_of(way), comparison)[:MOST_CELLS])
+    if rows:
+        page += table(head, rows, range(2, len(head))) + note(
+            f"The intervals hold together with a chance of 95 %{escape(unit_of(comparison))}. They "
+            "include how the samples scatter, and the classifier's errors."
+        )
+    if len(pooled) * len(classes) <= MOST_CELLS:
+        numbers = _numbers({name or "(none)": one for name, one in pooled.items()}, way, classes)
+        title = f"All images of each {escape(noun_of(way))} together"
+        page += f"<details><summary>{title}</summary>{numbers}</details>"
+    return page
+
+
+def _numbers(samples: JsonObject, way: str, classes: Sequence[str]) -> str:
     head = [noun_of(way), "images", "labelled", *map(escape, classes)]
     rows = [
         [escape(name), f"{one['images']:,}", f"{one['labels']:,}", *(_share(one, kind) for kind in classes)]
         for name, one in samples.items()
     ]
-    listed = table(head, rows, range(1, len(head)))
-    return f"{page}<details><summary>The numbers</summary>{listed}{note(RANGES)}</details>"
+    return table(head, rows, range(1, len(head))) + note(f"{RANGES} {NO_TEST}")
+
+
+def _in_order(result: JsonObject) -> list[str]:
+    """Return the sums, which the user has asked for, and then the classes."""
+    return [*result["sums"], *(one["name"] for one in _by_size(result))]
 
 
 def _without(result: JsonObject) -> str:
@@ -267,6 +295,19 @@ def _accuracy(content: Content) -> str:
     }
     notes = [f"{name}: {count:,}" for name, count in flags.items() if count] + list(content.caveats)
     return page + f"<ul>{''.join(f'<li>{escape(one[0].upper() + one[1:])}.</li>' for one in notes)}</ul>"
+
+
+def _result(content: Content) -> str:
+    page, result = _class_table(content), content.result
+    if sums := result["sums"]:
+        whole = result["shares"]["all"][""]
+        rows = [[escape(name), escape(", ".join(own)), _share(whole, name)] for name, own in sums.items()]
+        page += table(["sum", "classes", f"share{escape(_without(result))}"], rows, (2,))
+    if found := result["found"]:
+        head, *rows = ([*map(escape, row)] for row in found_table(found))
+        says = "How many of each class's images have that class in this table, with 95 % confidence."
+        page += table(head, rows, (1, 2)) + note(says)
+    return page
 
 
 def _class_table(content: Content) -> str:

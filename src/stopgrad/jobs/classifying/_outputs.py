@@ -158,7 +158,7 @@ class OutputFiles:
 def _write_counts(result: Classification, place: Place) -> None:
     if "class" in result.table:
         figures = result.predictions.figures
-        columns = count_columns(figures["counts"], figures["shares"], result.table["class"])
+        columns = count_columns(figures["counts"], figures["shares"], result.table["class"], figures["sums"])
         result.notes += write_result(place, columns)
     else:
         result.notes.append(f"{place} was not written: measurements have no classes to count")

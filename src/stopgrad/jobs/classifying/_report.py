@@ -21,7 +21,8 @@ from stopgrad.jobs.classifying.class_maps import draw_scenes
 from stopgrad.jobs.counts import WAYS
 from stopgrad.jobs.provenance import Provenance, last_name
 from stopgrad.methods.citations import Citations, reference
-from stopgrad.report.classified import LABELLED, Content, Picture, Sheet, noun_of, render
+from stopgrad.report.classified import LABELLED, Content, Picture, Sheet, render
+from stopgrad.report.conclusions import noun_of, unit_of
 from stopgrad.stored.run import Run
 from stopgrad.version import VERSION
 
@@ -200,10 +201,18 @@ def _about_figures(entries: Mapping[str, Any], way: str, cited: Citations) -> It
         yield f"The cross-validated mean absolute error was {error['mean_absolute']:.3g}."
     if (audit := entries["this_table"]) and audit["audited"]:
         yield (
-            f"An audit of {audit['audited']:,} random images showed the final table to be {audit['text']}. "
+            f"An audit of {audit['audited']:,} random images showed of the final table: {audit['text']}. "
             f"This bound is a confidence sequence ({cited('waudbysmith2020sequences')}), so it holds "
             "wherever the audit stops."
         )
+    for name, comparison in entries["comparisons"].items():
+        if comparison["differences"]:
+            yield (
+                f"Mean shares were compared by {noun_of(name)}{unit_of(comparison)}, with Student's t "
+                "for unequal variances and the smaller condition's degrees of freedom. The intervals have "
+                "Bonferroni's correction, and were widened for errors of the classifier that the samples of "
+                "a condition may share."
+            )
     if entries["classes"] and way:
         without = f" The shares leave out: {', '.join(entries['without'])}." if entries["without"] else ""
         if not entries["fitted"]:

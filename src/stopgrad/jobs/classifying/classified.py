@@ -4,8 +4,9 @@ from typing import Any
 
 from stopgrad._utils.results import TableResult
 from stopgrad.classifiers.batches import BatchFigures
-from stopgrad.classifiers.checking import TableFigures
+from stopgrad.classifiers.checking import Found, TableFigures
 from stopgrad.classifiers.trust import ClassFigures, Confusion, Estimate
+from stopgrad.jobs.classifying._conditions import Comparison
 from stopgrad.jobs.classifying._shift import ShiftFigures
 from stopgrad.jobs.counts import Counts, Shares
 
@@ -19,6 +20,8 @@ class Classified(TableResult):
     """For new images like these: ``value``, the 95 % interval from ``low`` to ``high``, and its ``text``."""
     headline: str | None
     """The accuracy as it should be quoted: only its interval, as long as that is wide."""
+    baseline: str | None
+    """A caution, if always naming the largest class would nearly reach the accuracy."""
     verdict: str
     """What the accuracy rests on, or what to label to get one."""
     random_needed: int | None
@@ -39,6 +42,12 @@ class Classified(TableResult):
     """For the same samples, and for "all": each class's ``share``, and its interval ``low`` to ``high``."""
     without: list[str]
     """The classes that ``shares`` leaves out."""
+    sums: dict[str, list[str]]
+    """The classes of each sum. ``counts`` and ``shares`` list the sums after the classes."""
+    comparisons: dict[str, Comparison]
+    """For conditions, such as "arm": their ``samples``, the ``differences``, and what that ``says``."""
+    found: dict[str, Found] | None
+    """With an audit, for each class and sum: the share found ``at_least``, and the most ``missing``."""
     new_samples: dict[str, Any] | None
     """The accuracy with each image's sample held out, if that is much lower; ``by`` names the samples."""
     batches: BatchFigures | None

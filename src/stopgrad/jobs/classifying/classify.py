@@ -14,7 +14,7 @@ from stopgrad.jobs.classifying._from_labels import from_classifier, from_labels,
 from stopgrad.jobs.classifying._guesses import flag_cut_off, note_wrong_guesses
 from stopgrad.jobs.classifying._outputs import OutputFiles
 from stopgrad.jobs.classifying.classified import Classified
-from stopgrad.jobs.classifying.shares import add_shares
+from stopgrad.jobs.classifying.shares import Sums, add_shares
 from stopgrad.jobs.inputs import Data, Inputs, data_changes, job
 from stopgrad.labels.in_memory.arrays import LabelsLike
 
@@ -27,6 +27,7 @@ def classify(
     model: nn.Module | None = None, exact: bool = False, batch: str | int | None = None, align: bool = False,
     without: str | Sequence[str] = (), report: str | Path | None = None, folders: str | Path | None = None,
     link: bool = False, objects: str | Path | None = None,
+    sums: Sums = None,
 ) -> Classified:  # fmt: skip
     """Give every image a class, from however few labels. Measurements get a regression.
 
@@ -61,6 +62,7 @@ def classify(
             brings it up to date.
         link: put symbolic links there, in place of copies.
         objects: masks, boxes or points, as for `adapt`; by default the run's.
+        sums: classes that also count together, such as ``{"infected": ["ring", "schizont"]}``.
 
     Returns:
         The figures, such as ``accuracy`` and ``classes``, and the ``table`` with a row for each image.
@@ -90,7 +92,7 @@ def classify(
         flag_cut_off(embedded, predictions)
         note_wrong_guesses(result)
         compare_batches(embedded, predictions, known, result.notes)
-        add_shares(result, without, however_many=bool(counts or outputs.report))
+        add_shares(result, without, sums, however_many=bool(counts or sums or outputs.report))
 
         if predictions.is_new:
             keep(result)

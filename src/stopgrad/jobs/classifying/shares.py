@@ -1,7 +1,8 @@
 """The shares of the classes in each sample of a folder. The commands and the page all get them here."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from functools import cache
 from typing import Any
 
 import numpy as np
@@ -11,6 +12,7 @@ from stopgrad.classifiers.calibration import probabilities
 from stopgrad.classifiers.labels import Ints, Labels
 from stopgrad.classifiers.sample import RandomSample, as_drawn_in
 from stopgrad.classifiers.sample_shares import (
+    SampleFigures,
     SampleShares,
     Tested,
     counted_classes,
@@ -23,33 +25,74 @@ from stopgrad.classifiers.sample_shares import (
 from stopgrad.classifiers.trust import are_classes, in_new_samples
 from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying._classification import Classification
+from stopgrad.jobs.classifying._conditions import comparisons
 from stopgrad.jobs.counts import ALL, Counts, Shares, count_parts
 from stopgrad.jobs.fitting import UNFAMILIAR, Predictions
 from stopgrad.labels.record.known import KnownLabels
+
+Sums = Mapping[str, str | Sequence[str]] | None
 
 UNASKED, CELLS = 20_000, 10_000_000
 """Most shares of one kind of sample, and most images times classes, unless the user asks for the shares."""
 
 
-def add_shares(result: Classification, without: str | Sequence[str], however_many: bool) -> None:
-    """Add the counts and the shares of the samples to the figures."""
+def add_shares(result: Classification, without: str | Sequence[str], sums: Sums, however_many: bool) -> None:
+    """Add the counts and the shares of the samples to the figures, and the comparison of any conditions."""
     predictions, known = result.predictions, result.known
     classes, counts, shares = predictions.model.classes, Counts(), Shares()
     without = names_of(without)
-    predictions.figures.update(counts=counts, shares=shares, without=without, new_samples=None)
+    if not classes and (without or sums):
+        raise UsageError(f"--{'without' if without else 'sum'}: is for classes, but these are measurements")
+    members = _members(sums, classes, without)
+    figures = predictions.figures
+    figures.update(
+        counts=counts, shares=shares, without=without, new_samples=None, comparisons={}, sums=members
+    )
     if not classes:
-        if without:
-            raise UsageError("--without: is for classes, but these are measurements")
         return
-    for way, parts in {ALL: [""] * len(result.embedded.ids), **result.samples}.items():
+    column = predictions.columns["class"]
+
+    @cache
+    def shares_in(parts: tuple[str, ...]) -> dict[str, SampleFigures]:
+        names, samples = numbered(parts)
+        labels, found = estimated(predictions, known, names, samples, without)
+        return found.named(labels, samples, names, members)
+
+    ways = {ALL: [""] * len(result.embedded.ids), **result.samples}
+    for way, parts in ways.items():
         names, samples = numbered(parts)
         if way != ALL:
-            counts[way] = count_parts(parts, predictions.columns["class"], classes)
+            counts[way] = count_parts(parts, column, classes, members)
         if however_many or without or len(classes) <= min(UNASKED / len(names), CELLS / len(samples)):
-            labels, found = estimated(predictions, known, names, samples, without)
-            shares[way] = found.named(labels, samples, names)
-        if known is not None and way in ("scene", "subfolder") and not predictions.figures["new_samples"]:
-            predictions.figures["new_samples"] = _in_new_samples(predictions, known, samples, way)
+            shares[way] = shares_in(tuple(parts))
+        if known is not None and way in ("scene", "subfolder") and not figures["new_samples"]:
+            figures["new_samples"] = _in_new_samples(predictions, known, samples, way)
+    if len(shares) == len(ways):
+        is_counted = [name not in without for name in column]
+        figures["comparisons"] = comparisons(
+            result.samples, is_counted, classes, lambda one: shares_in(tuple(one))
+        )
+    if predictions.checking is not None:
+        figures["found"] = predictions.checking.found(members)
+
+
+def _members(sums: Sums, classes: Sequence[str], without: Sequence[str]) -> dict[str, list[str]]:
+    """Return the classes of each sum. A text lists them with commas, which their names may have too."""
+    members = {}
+    for name, given in (sums or {}).items():
+        pieces, own = given.split(",") if isinstance(given, str) else names_of(given), list[str]()
+        while pieces:
+            joined = (",".join(pieces[:end]).strip() for end in range(len(pieces), 0, -1))
+            first = next((one for one in joined if one in classes), pieces[0].strip())
+            own.append(first)
+            pieces = pieces[1:] if first == pieces[0].strip() else pieces[first.count(",") + 1 :]
+        if name in classes or not name:
+            raise UsageError(f"--sum: give the sum a name that no class has, not '{name}'")
+        if wrong := [one for one in own or [""] if one not in classes or one in without]:
+            counted = ", ".join(one for one in classes if one not in without)
+            raise UsageError(f"--sum {name}: '{wrong[0]}' is no class that is counted; choose from {counted}")
+        members[name] = list(dict.fromkeys(own))
+    return members
 
 
 def names_of(classes: str | Sequence[str]) -> list[str]:

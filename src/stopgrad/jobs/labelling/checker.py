@@ -5,7 +5,7 @@ An old fit may steer the work. A figure about the table that depends on the fit 
 labels, since `classify` would give another.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import nullcontext
 from threading import RLock
 from typing import Any, NamedTuple
@@ -14,7 +14,7 @@ import numpy as np
 
 from stopgrad.classifiers.audit import Audit
 from stopgrad.classifiers.checking import AUDIT, CHECK, DONE, Checking, has_enough
-from stopgrad.classifiers.labels import Ints
+from stopgrad.classifiers.labels import Ints, Labels
 from stopgrad.classifiers.trust import ClassFigures
 from stopgrad.jobs.labelling.checks import Forecast, save_draws
 from stopgrad.labels.record.known import KnownLabels
@@ -22,7 +22,7 @@ from stopgrad.labels.record.record import Record
 
 GOAL, LABELS, WAITING = "goal", "labels", "waiting"
 """The stages before those of `Checking`: no accuracy is named, the labels are too few, or a fit is due."""
-PLAN = ("stage", "goal", "to_check", "to_audit")
+PLAN = ("stage", "goal", "find", "to_check", "to_audit")
 """The figures that say nothing about the table."""
 GROWTH = 0.05
 """Share by which the labels grow between two fits, unless that is less than a round."""
@@ -69,11 +69,13 @@ class Checker:
                 self.forecast, self._fitted_to = forecast, known
             self.is_due = False
 
-    def aim_at(self, accuracy: float) -> None:
-        """Name the accuracy, as for an `Audit`. One that is under way goes on."""
+    def aim_at(self, accuracy: float, find: Sequence[str] | None = None) -> None:
+        """Name the goal, as for an `Audit`. One that is under way goes on, by default with its ``find``."""
         with self._lock, self._record.drawing():
-            audit = Audit(accuracy)
-            audit.table = (self._record.audit() or audit).table
+            audit = Audit(accuracy, find=find or ())
+            audit.check_classes(self._record.read().labels)
+            earlier = self._record.audit() or audit
+            audit.table, audit.find = earlier.table, earlier.find if find is None else audit.find
             self._record.save_audit(audit)
 
     def drawn(self) -> Ints:
@@ -114,7 +116,7 @@ class Checker:
                     return CheckRound(WAITING)
                 if not len(table.waiting(checking.labels)):
                     table = checking.with_draws(count, audit.random)
-                    save_draws(self._record, audit.accuracy, table, forecast.rows)
+                    save_draws(self._record, audit, table, forecast.rows)
                 places = table.waiting(checking.labels)[:count]
             else:
                 return CheckRound(stage)
@@ -135,11 +137,15 @@ class Checker:
         if not has_enough(labels := known.labels):
             return _Standing(None, {"stage": LABELS, "goal": audit.accuracy})
         checking = self.forecast and self.forecast.checking(labels, audit)
-        figures = dict(checking.figures()) if checking else _without_fit(self._record, audit)
+        work = checking or _without_fit(labels, audit)
+        figures = dict(work.figures()) | (
+            {} if checking else {"stage": WAITING, "to_check": None, "to_audit": None}
+        )
         if checking and self._fitted_to and not known.changes_since(self._fitted_to):
             return _Standing(checking, figures, has_shares=True)
         figures["kept"], has_draws = None, bool(audit.table and len(audit.table.drawn))
-        if audit.table and has_draws and audit.table.lacks_a_class(labels):
+        counts_sizes = work.counts_predictions and work.states_recall
+        if counts_sizes or (audit.table and has_draws and audit.table.lacks_a_class(labels)):
             return _Standing(checking, {key: figures[key] for key in PLAN} | {"is_pending": True}, waits=True)
         if checking is None:
             return _Standing(None, figures, waits=has_draws)
@@ -147,12 +153,10 @@ class Checker:
         return _Standing(checking, figures, figures["stage"] == DONE or not has_shares, has_shares)
 
 
-def _without_fit(record: Record, audit: Audit) -> dict[str, Any]:
-    """Return the statement, which depends on no prediction unless a class is later than the audit."""
-    labels = record.read().labels
+def _without_fit(labels: Labels, audit: Audit) -> Checking:
+    """Return the work without any prediction. The usual statement needs none."""
     count = len(labels.index)
-    figures = Checking.of(labels, np.zeros(count, np.int64), np.ones(count), audit).figures()
-    return {**figures, "stage": WAITING, "to_check": None, "to_audit": None}
+    return Checking.of(labels, np.zeros(count, np.int64), np.ones(count), audit)
 
 
 def _grid(checking: Checking, among: int, count: int) -> tuple[Ints, str]:

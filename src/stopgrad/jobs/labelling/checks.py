@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 import numpy as np
 
 from stopgrad.classifiers.audit import Audit, FixedTable
-from stopgrad.classifiers.checking import AUDIT, Checking, Floats, TableFigures, has_enough
+from stopgrad.classifiers.checking import AUDIT, Checking, Floats, TableFigures, has_enough, second_of
 from stopgrad.classifiers.labels import AUDITED, CHOSEN, Ints, Labels
 from stopgrad.errors import UsageError
 from stopgrad.jobs.images import ImageSource
@@ -18,13 +18,14 @@ from stopgrad.labels.record.record import Record
 class Forecast:
     """What `classify` gives the readable ``rows`` (P,) of a folder, with these ``labels`` of all its images.
 
-    ``predicted`` (P,) points into their classes.
+    ``predicted`` and ``second`` (P,) point into their classes.
     """
 
     labels: Labels
     rows: Ints
     predicted: Ints
     confidence: Floats
+    second: Ints
 
     @classmethod
     def of(cls, source: ImageSource, record: Record) -> "Forecast":
@@ -33,7 +34,13 @@ class Forecast:
         embedded, predictions = inference_for(source).fit(known)
         numbers = {name: number for number, name in enumerate(known.labels.classes)}
         predicted = np.array([numbers[name] for name in predictions.columns["class"]])
-        return cls(known.labels, embedded.rows, predicted, np.array(predictions.columns["confidence"]))
+        assert predictions.scores is not None
+        second = np.array([numbers[name] for name in predictions.model.classes])[
+            second_of(predictions.scores)
+        ]
+        return cls(
+            known.labels, embedded.rows, predicted, np.array(predictions.columns["confidence"]), second
+        )
 
     def checking(self, labels: Labels, audit: Audit) -> Checking | None:
         """Return the work on the ``rows`` with later labels; None if these have lost a predicted class."""
@@ -41,7 +48,9 @@ class Forecast:
         if (predicted < 0).any():
             return None
         inside = replace(labels, index=labels.index[self.rows], asked=labels.asked[self.rows])
-        return Checking.of(inside, predicted, self.confidence, audit.take(self.rows))
+        return Checking.of(
+            inside, predicted, self.confidence, audit.take(self.rows), self._numbers_in(labels)[self.second]
+        )
 
     def added(self, labels: Labels) -> int | None:
         """Return how many labels have come since; None if any of its own has changed."""
@@ -65,18 +74,19 @@ def next_checks(
     source: ImageSource, record: Record, audit: Audit, count: int
 ) -> tuple[dict[str, list[int]], TableFigures]:
     """Classify all images, and continue the table's audit. Return the rows to ask for, and the figures."""
+    audit.check_classes(record.read().labels)
     forecast = Forecast.of(source, record)
     with record.drawing():
         audit.table = (record.audit() or audit).table
         checking, readable = forecast.checking(forecast.labels, audit), audit.take(forecast.rows)
         assert checking is not None
         rows, figures = checking.ask(count, readable)
-        save_draws(record, audit.accuracy, readable.table, forecast.rows)
+        save_draws(record, audit, readable.table, forecast.rows)
     return {AUDITED if figures["stage"] == AUDIT else CHOSEN: forecast.rows[rows].tolist()}, figures
 
 
-def save_draws(record: Record, accuracy: float, table: FixedTable | None, rows: Ints) -> None:
+def save_draws(record: Record, aim: Audit, table: FixedTable | None, rows: Ints) -> None:
     """Keep the audit of the readable ``rows`` with the record."""
-    audit, positions = Audit(accuracy), np.full(len(record.ids), -1)
+    audit, positions = Audit(aim.accuracy, find=aim.find), np.full(len(record.ids), -1)
     audit.table, positions[rows] = table, np.arange(len(rows))
     record.save_audit(audit.take(positions))

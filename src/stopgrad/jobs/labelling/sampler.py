@@ -85,4 +85,4 @@ class Sampler:
     def _audit(self) -> object:
         """Return what the shares take from the audit, beside its answers."""
         audit = self._record.audit()
-        return audit and (audit.accuracy, audit.table and audit.table.number)
+        return audit and (audit.accuracy, audit.find, audit.table and audit.table.number)

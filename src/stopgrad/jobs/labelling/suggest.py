@@ -58,6 +58,7 @@ def suggest(
     time: str | float | None = None, weights: Names = None, classifier: str | Path | None = None,
     accuracy: float | None = None, directed: int = 0, by: str | None = None,
     without: str | Sequence[str] = (), objects: str | Path | None = None,
+    find: str | Sequence[str] = (),
 ) -> Suggested:  # fmt: skip
     """Write the images to label next into a table, whose column ``label`` is for you to fill.
 
@@ -83,6 +84,7 @@ def suggest(
             ``shares``, such as "well". By default the first of these that divides the images.
         without: classes that these shares leave out, as for `classify`.
         objects: masks, boxes or points, as for `adapt`; by default the run's.
+        find: a class, or several that count together. ``accuracy`` is then the percent of them to find.
 
     Returns:
         The ids of the ``chosen`` and of the ``random`` images. The former are chosen among the ``ready``
@@ -96,7 +98,7 @@ def suggest(
     _check(path, (count, random, directed), labels)
     if (by or without) and not directed:
         raise UsageError("--by and --without are for --directed N; add it")
-    audit = None if accuracy is None else Audit(accuracy)
+    audit = Audit.for_goal(accuracy, find)
     with display(not quiet):
         inputs = Inputs.open(run, with_objects(data, objects), labels, device, model=model, lazily=True)
         if (new := new_run_for(run, inputs.data, device, time=time, weights=weights)) is not None:

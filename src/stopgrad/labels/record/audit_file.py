@@ -45,7 +45,9 @@ class AuditFiles:
 
     def save(self, audit: Audit, folder: Path) -> None:
         """Write an audit, with the `hashes`."""
-        arrays = {"accuracy": np.array(audit.accuracy)}
+        arrays = {"accuracy": np.array(audit.accuracy)} | (
+            {"find": np.array(audit.find)} if audit.find else {}
+        )
         if (table := audit.table) is not None:
             arrays |= {name: np.asarray(getattr(table, name)) for name in ("classes", "number", *_ARRAYS)}
             arrays["names"], arrays["checksums"] = self.hashes
@@ -58,7 +60,7 @@ class AuditFiles:
         try:
             check_npz(file, AUDITS)
             with np.load(file) as stored:
-                audit = Audit(float(stored["accuracy"]))
+                audit = Audit(float(stored["accuracy"]), find=stored.get("find", ()))
                 if "classes" not in stored:
                     return audit
                 arrays = {name: stored[name] for name in _ARRAYS}

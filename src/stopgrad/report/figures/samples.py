@@ -6,7 +6,7 @@ from typing import Any
 
 import numpy as np
 
-from stopgrad.report.figures.style import Figure, Z, empty_figure, escaped
+from stopgrad.report.figures.style import GREY, Figure, Z, empty_figure, escaped
 
 NAMED, LETTERS = 60, 24
 """Most samples whose names all fit an axis, and most letters of such a name."""
@@ -23,6 +23,58 @@ def share_panels(
     A sample maps its ``classes`` to their ``share``, ``low`` and ``high``. ``shown`` gives a sample's
     share of a class as text.
     """
+
+    def traces(name: str) -> list[dict[str, Any]]:
+        share, low, high = (_percent(samples, name, key) for key in ("share", "low", "high"))
+        colour, is_named = colours.get(name, GREY), len(samples) <= NAMED
+        bars = {"array": _listed(high - share), "arrayminus": _listed(share - low), "width": 0}
+        bars |= {"color": colour, "thickness": 2 if is_named else 1}
+        return [_points(samples, name, shown, colour) | {"error_y": bars}]
+
+    return _panels(samples, classes, traces)
+
+
+def condition_panels(
+    conditions: Mapping[str, Mapping[str, Any]], classes: Sequence[str], shown: Callable[[Any, str], str],
+    colours: Mapping[str, str],
+) -> Figure:  # fmt: skip
+    """Do `share_panels` with the samples of each condition as points, and a line at their mean."""
+
+    def traces(name: str) -> list[dict[str, Any]]:
+        drawn, colour = [], colours.get(name, GREY)
+        for at, samples in enumerate(conditions.values()):
+            if samples:
+                places = at + np.linspace(-0.25, 0.25, len(samples) + 2)[1:-1]
+                mean = [round(float(_percent(samples, name, "share").mean()), 2)] * 2
+                line = {"type": "scatter", "mode": "lines", "line": {"color": colour}, "hoverinfo": "skip"}
+                drawn.append(_points(samples, name, shown, colour) | {"x": _listed(places)})
+                drawn.append(line | {"x": [at - 0.3, at + 0.3], "y": mean})
+        return drawn
+
+    return _panels(conditions, classes, traces)
+
+
+def _percent(samples: Mapping[str, Any], name: str, key: str) -> Any:
+    return np.array([100 * one["classes"].get(name, {}).get(key, np.nan) for one in samples.values()]).round(
+        2
+    )
+
+
+def _points(
+    samples: Mapping[str, Any], name: str, shown: Callable[[Any, str], str], colour: str
+) -> dict[str, Any]:
+    return {
+        "type": "scatter", "mode": "markers", "y": _listed(_percent(samples, name, "share")),
+        "marker": {"color": colour, "size": 7 if len(samples) <= NAMED else 4}, "cliponaxis": False,
+        "text": list(map(escaped, samples)), "hovertemplate": "%{text}: %{customdata}<extra></extra>",
+        "customdata": [shown(one, name) for one in samples.values()],
+    }  # fmt: skip
+
+
+def _panels(
+    samples: Mapping[str, Any], classes: Sequence[str], traces_of: Callable[[str], list[dict[str, Any]]]
+) -> Figure:
+    """Lay out the traces of each class in a panel that has the names of the ``samples`` below it."""
     columns = min(len(classes), 4 if len(samples) <= 12 else 2 if len(samples) <= 30 else 1)
     rows, below = math.ceil(len(classes) / columns), _room_for(samples)
     plot, above = 150, 30
@@ -33,22 +85,7 @@ def share_panels(
         row, column = divmod(at, columns)
         number, top = at + 1 if at else "", 1 - (row * (above + plot + below) + above) / height
         left, right = (column + 0.13 * (column > 0)) / columns, (column + 1) / columns
-        share, low, high = (
-            np.array([100 * one["classes"].get(name, {}).get(key, np.nan) for one in samples.values()]).round(
-                2
-            )
-            for key in ("share", "low", "high")
-        )
-        bars = {"array": _listed(high - share), "arrayminus": _listed(share - low), "width": 0}
-        traces.append({
-            "type": "scatter", "mode": "markers", "y": _listed(share), "xaxis": f"x{number}",
-            "yaxis": f"y{number}",
-            "marker": {"color": colours[name], "size": 7 if len(samples) <= NAMED else 4},
-            "error_y": bars | {"color": colours[name], "thickness": 2 if len(samples) <= NAMED else 1},
-            "cliponaxis": False,
-            "text": list(map(escaped, samples)), "hovertemplate": "%{text}: %{customdata}<extra></extra>",
-            "customdata": [shown(one, name) for one in samples.values()],
-        })  # fmt: skip
+        traces += [one | {"xaxis": f"x{number}", "yaxis": f"y{number}"} for one in traces_of(name)]
         axes[f"xaxis{number}"] = _sample_axis(list(samples)) | {
             "domain": [left, right],
             "anchor": f"y{number}",
