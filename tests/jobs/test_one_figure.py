@@ -72,7 +72,7 @@ def printed_table(printed, first):
 def report_table(report, first):
     """The same for the report."""
     for table in re.findall("<table.*?</table>", report, re.S):
-        lines = re.findall("<tr.*?</tr>", table, re.S)
+        lines = re.findall("<tr.*?</tr>", re.sub("</?(span|i)\\b[^>]*>", "", table), re.S)
         head, *rows = ([*map(unescape, re.findall(r"<t[hd]\b[^>]*>(.*?)</t[hd]>", line))] for line in lines)
         if head[0] == first:
             return {row[0]: dict(zip(head[1:], row[1:], strict=True)) for row in rows}

@@ -100,8 +100,8 @@ def test_each_way_to_divide_the_images_gets_one_figure(slides):
     rows = [(name, LABELS.get(name, ""), f"P{at // 30}") for at, name in enumerate(IDS)]
     write_rows(Path("labels.csv"), [("file", "label", "patient"), *rows])
     _, page = reported(slides, labels="labels.csv", batch=1)
-    assert re.findall("<h2>Each (.*?)<", page) == ["group", "subfolder"]
-    assert figure_of(page)["data"][0]["text"] == ["P0", "P1", "P2"]
+    assert re.findall("<h2>Each (.*?)<", page) == ["batch", "group"]  # the batches are the subfolders
+    assert figure_of(page.partition("<h2>Each group")[2])["data"][0]["text"] == ["P0", "P1", "P2"]
 
 
 def test_each_accuracy_says_what_it_is_about():
@@ -109,7 +109,13 @@ def test_each_accuracy_says_what_it_is_about():
     audit = {"text": "at least 99 % right, with 95 % confidence", "audited": 200, "stage": "done"}
     result = {"images": 900, "labels": 400, "classes": [{}], "this_table": audit, "accuracy": estimate}
     said = classified._statements(
-        result | {"new_groups": None, "new_samples": {"text": "55 to 69 %", "by": "subfolder"}}
+        result
+        | {
+            "baseline": None,
+            "comparisons": {},
+            "new_groups": None,
+            "new_samples": {"text": "55 to 69 %", "by": "subfolder"},
+        }
     )
     assert {name: says[:13] for name, says in said.items()} == {
         "This table": "At least 99 %",

@@ -13,7 +13,8 @@ from stopgrad._utils.order import natural
 from stopgrad._utils.percent import difference_text, in_percent
 from stopgrad.classifiers.conditions import FEWEST, Arm, difference
 from stopgrad.classifiers.sample_shares import SampleFigures, SampleShares
-from stopgrad.labels.samples import BATCH, CONDITIONS, GROUP, PERSONS, TIMES
+from stopgrad.labels.samples import BATCH, CONDITIONS, GROUP, PERSONS, TIMES, level_columns
+from stopgrad.labels.tables.table_columns import heading
 
 MOST = 12
 """Largest number of conditions that are compared."""
@@ -57,22 +58,22 @@ class Comparison(TypedDict):
 
 def comparisons(
     ways: Mapping[str, Names], is_counted: Sequence[bool], classes: Collection[str],
-    shares_in: Callable[[Names], dict[str, SampleFigures]],
+    shares_in: Callable[[Names], dict[str, SampleFigures]], batch_column: str = "",
 ) -> dict[str, Comparison]:  # fmt: skip
     """Compare the conditions in all ``ways`` that may name any. ``shares_in`` estimates those of samples."""
-    found = dict[str, Comparison]()
+    found, named = dict[str, Comparison](), {*CONDITIONS}
+    if not named.isdisjoint(level_columns([heading(batch_column)])):
+        named.add(BATCH)
     for way in (*_NAMED, *_TOPS, "subfolder"):
         conditions = ways.get(way, [])
         names = sorted(set(conditions) - {""}, key=natural)
         if not 1 < len(names) <= MOST or _are_classes(names, classes):
             continue
-        if any(
-            _count(conditions, ways[other]) == len(names) == len({*ways[other]} - {""}) for other in found
-        ):
+        if any(divide_alike(conditions, ways[other]) for other in found):
             continue
         unit = _unit(ways, way, classes)
-        if unit is None and way not in _NAMED and not any(map(_is_reference, names)):
-            continue  # these folders are the samples themselves
+        if unit is None and way not in named and not any(map(_is_reference, names)):
+            continue  # these folders or batches are the samples themselves
         samples, parts = {name: dict[str, SampleFigures]() for name in names}, []
         if unit is not None:
             parts = ways[unit]
@@ -85,6 +86,11 @@ def comparisons(
         images = Counter(compress(parts, is_counted))
         found[way] = _compared(samples, images, unit)
     return found
+
+
+def divide_alike(names: Names, others: Names) -> bool:
+    """Whether two ways give the same parts, whatever they call them."""
+    return len(set(zip(names, others, strict=True))) == len(set(names)) == len(set(others))
 
 
 def _unit(ways: Mapping[str, Names], way: str, classes: Collection[str]) -> str | None:

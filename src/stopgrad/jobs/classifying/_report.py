@@ -17,6 +17,7 @@ from stopgrad.data.sources.in_memory import PYTHON
 from stopgrad.data.thumbnails import small_jpegs
 from stopgrad.data.usual_names import counted
 from stopgrad.jobs.classifying._classification import Classification
+from stopgrad.jobs.classifying._conditions import divide_alike
 from stopgrad.jobs.classifying.class_maps import draw_scenes
 from stopgrad.jobs.counts import WAYS
 from stopgrad.jobs.provenance import Provenance, last_name
@@ -92,7 +93,10 @@ def _samples(result: Classification) -> dict[str, dict[str, list[float]]]:
     if "file" in table and len(set(ways.get("group", ()))) >= len(set(table["file"])):
         del ways["group"]  # scenes, or blocks of their tiles
     shown: dict[str, dict[str, list[float]]] = {}
-    for way in dict.fromkeys([*(way for way in WAYS if way in ways), *ways]):
+    compared = result.predictions.figures["comparisons"]
+    for way in dict.fromkeys([*compared, *(way for way in WAYS if way in ways), *ways]):
+        if way not in compared and any(divide_alike(ways[way], result.samples[other]) for other in compared):
+            continue
         if ways[way] not in (table.get("class"), *(ways[other] for other in shown)):
             shown[way] = {name: [] for name in sorted(set(ways[way]), key=natural)}
             for name, value in zip(ways[way], table.get("value", ()), strict=False):

@@ -68,9 +68,10 @@ def add_shares(result: Classification, without: str | Sequence[str], sums: Sums,
         if known is not None and way in ("scene", "subfolder") and not figures["new_samples"]:
             figures["new_samples"] = _in_new_samples(predictions, known, samples, way)
     if len(shares) == len(ways):
+        batch = result.embedded.source.settings.batch_column or ""
         is_counted = [name not in without for name in column]
         figures["comparisons"] = comparisons(
-            result.samples, is_counted, classes, lambda one: shares_in(tuple(one))
+            result.samples, is_counted, classes, lambda one: shares_in(tuple(one)), batch
         )
     if predictions.checking is not None:
         figures["found"] = predictions.checking.found(members)
