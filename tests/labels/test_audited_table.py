@@ -1,5 +1,7 @@
 """`label --suggest --accuracy`, and what becomes of its statement on later days."""
 
+import csv
+import os
 import shutil
 from pathlib import Path
 
@@ -7,6 +9,7 @@ import numpy as np
 import pytest
 
 import stopgrad as sg
+from stopgrad.cli.classified import about_table
 from stopgrad.jobs.labelling.checks import Forecast
 
 from ..prepared import draw
@@ -194,3 +197,22 @@ def test_unanswered_draws_are_asked_again_and_few_labels_get_the_usual_choice(pr
         pass
     assert ask()["audit"] == asked["audit"]
     assert statement()["audited"] == 0
+
+
+def test_a_second_audit_is_named():
+    figures = {"text": "at least 90 % right", "goal": 0.9, "at_least": 0.9, "stage": "done", "audited": 135}
+    said = [about_table(figures | {"earlier_audits": count}) for count in (0, 1)]
+    assert said == [f"at least 90 % right, from 135 random images{end}" for end in ("", " of a new audit")]
+
+
+@pytest.mark.skipif(os.name == "nt", reason="Windows allows no such name")
+def test_a_name_with_a_line_break_is_asked_for_and_read_back(prepared):
+    names = ["two\nlines.png", *(f"{i}.png" for i in range(7))]
+    prepared(draw("data", {name: [200 * (at % 2), at] for at, name in enumerate(names)}), "run", workers=0)
+    sg.suggest("run", 8, "todo.csv", quiet=True)
+    with open("todo.csv", encoding="utf-8", newline="") as file:
+        rows = [row | {"label": "ab"[names.index(row["id"]) % 2]} for row in csv.DictReader(file)]
+    assert len(rows) == 8
+    write("todo.csv", rows)
+    assert sg.classify("run", "c.csv", labels="todo.csv", quiet=True).labels == 8
+    assert sg.classify("run", labels="c.csv", quiet=True).labels == 8

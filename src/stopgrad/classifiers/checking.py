@@ -66,6 +66,8 @@ class TableFigures(TypedDict):
     """"check", "audit" or "done"."""
     audited: int
     """Number of random images that the bound rests on."""
+    earlier_audits: int
+    """How many audits came before this one. Their draws do not count."""
     unanswered: int
     """How many of these wait for an answer, and count as errors until then."""
     kept: int
@@ -171,6 +173,7 @@ class Checking:
             text=text,
             stage=self.stage,
             audited=self._audited,
+            earlier_audits=0 if self.audit is None else self.audit.number,
             unanswered=len(self.gaps),
             kept=int((self.delivered != self._latest).sum()),
             to_check=checks if self._audited else self._with_learning(checks),

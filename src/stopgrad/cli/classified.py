@@ -40,6 +40,7 @@ def about_table(figures: dict[str, Any]) -> str:
 
     goal = f"{100 * figures['goal']:g} %"
     shown = f"{figures['text']}, from {figures['audited']:,} random images" if figures["audited"] else ""
+    shown += " of a new audit" * bool(shown and figures["earlier_audits"])
     if figures["stage"] != "done":
         left = counted(figures["to_check"], "likely error"), counted(figures["to_audit"], "random image")
         return f"{shown or 'not audited yet'}. Left for {goal}: about {' and '.join(left)}"

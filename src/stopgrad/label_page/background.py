@@ -426,7 +426,7 @@ def _known(work: Labelling) -> KnownLabels | None:
 def _basis(work: Labelling) -> object:
     """Return what a table of classes depends on."""
     known = _known(work)
-    labels = known and (known.labels.classes, known.labels.index.tobytes())
+    labels = known and known.basis()
     table = (audit := work.record.audit()) and audit.table
     return (
         work.folder.name,

@@ -85,6 +85,11 @@ class KnownLabels:
         index = np.array([*map(now.classes.index, then.classes), -1])[then.index]
         return int(((index != now.index) | (then.asked != now.asked)).sum())
 
+    def basis(self) -> tuple[object, ...]:
+        """Return a value that is equal as long as `classify` would give the same."""
+        labels = self.labels
+        return labels.classes, labels.index.tobytes(), labels.asked[~labels.open].tobytes(), self._samples()
+
     def _samples(self) -> tuple[object, ...]:
         return self.group_names, self.batches, self.levels
 

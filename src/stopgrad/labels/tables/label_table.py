@@ -281,7 +281,7 @@ def _add(
         for level, at in of_levels.items():
             levels[level].append(sys.intern(cells[at]) if at < len(cells) else "")
         for role, cell in own.items():
-            if "\n" in cell or "\r" in cell:
+            if ("\n" in cell or "\r" in cell) and not (role == "image" and files.knows(cell)):
                 raise UsageError(f"line {line}: the {role} has a line break; is a quotation mark missing?")
             values[role].append(cell if role == "image" else sys.intern(cell))
     names, folders = values.pop("image"), values.pop("folder", [])

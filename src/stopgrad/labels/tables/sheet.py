@@ -91,7 +91,8 @@ class Sheet:
                 raise UsageError(
                     f"line {at + 1}: more cells than headings; put text with a separator in quotes"
                 )
-            if "\n" in said or "\r" in said:
+            is_name = (self.separator or ",") not in named["id"]  # an open quotation would take in separators
+            if "\r" in said or "\n" in (named["label"] if is_name else said):
                 raise UsageError(f"line {at + 1}: a cell has a line break; is a quotation mark missing?")
             body[at] = named
         return body

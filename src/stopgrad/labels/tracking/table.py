@@ -278,7 +278,8 @@ class Table:
         contents = self._scope.contents
         name = contents.ids[row]
         back = clean(as_text(name))
-        if "\n" in name or "\r" in name or (back != name and contents.names.rows([back], [0]) != [row]):
+        is_broken = "\r" in name or ("\n" in name and not set(name).isdisjoint(",;\t|"))
+        if is_broken or (back != name and contents.names.rows([back], [0]) != [row]):
             raise UsageError(f"Not saved: a table cannot name the file {name!r}; rename it.")
         while (earlier := history.images.get(clean(as_text(name)))) and not contents.is_same(row, earlier):
             name = f"./{name}"

@@ -3,6 +3,7 @@
 import math
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
+from unicodedata import east_asian_width
 
 import numpy as np
 
@@ -133,10 +134,21 @@ def _sample_axis(names: Sequence[str]) -> dict[str, Any]:
 
 def _room_for(names: Mapping[str, Any]) -> int:
     """Return the pixels that upright names need."""
-    return 14 + 8 * min(LETTERS, max(map(len, names)))
+    return 14 + 8 * min(LETTERS, max(map(_width, names)))
+
+
+def _width(name: str) -> int:
+    """Return the room that a name takes, in letters. A Chinese character takes that of two."""
+    return sum(1 + (east_asian_width(letter) in "WF") for letter in name)
 
 
 def _cut(name: str, most: int) -> str:
+    """Shorten a name to the room of so many letters.
+
+    >>> _cut("a long name of a class", 12), _cut("很长的类别名称很长", 12)
+    ('a lo…a class', '很长…称很长')
+    """
+    most = most * max(len(name), 1) // max(_width(name), 1)
     return name if len(name) <= most else f"{name[: most // 3]}…{name[most // 3 + 1 - most :]}"
 
 
