@@ -1,7 +1,7 @@
 """A whole `stopgrad refit`: test the guesses of an adapted run with labels, and write a new run.
 
-The encoder learns no label, since the classifier that follows does that better. So it is the parent's, unless
-the labels contradict a guess.
+The encoder learns no label, since that rarely helps the classifier that follows. So it is the parent's,
+unless the labels contradict a guess.
 """
 
 import glob
