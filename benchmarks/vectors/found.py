@@ -22,7 +22,7 @@ from stopgrad.classifiers.classifier import fit_classes
 from stopgrad.classifiers.labels import AUDITED, CHOSEN, CONFIRMED, Ints, Labels
 from stopgrad.classifiers.space import Space
 
-GOAL, RARE, HIDDEN, STARTS, USERS = 0.9, 0.05, 0.2, 3, 60
+GOAL, RARE, HIDDEN, STARTS, USERS = 0.9, 0.05, 0.2, 3, 50
 
 
 def start(vectors: torch.Tensor, truth: Ints, rare: int, hidden: float) -> tuple[Checking, Ints]:
