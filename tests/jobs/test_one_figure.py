@@ -102,8 +102,9 @@ def test_each_number_is_the_same_everywhere(project, stopgrad, step, without):
     for row in filter(lambda row: row["share"], rows_of("n.csv")):
         text = share_text(*(float(row[end]) for end in ("share", "low", "high")))
         in_table[row["by"]].setdefault(row["name"], {})[row["class"]] = text
+    page.post("leave_out", json={"without": without}).raise_for_status()
     for by, texts in in_table.items():
-        assert dict(settled(page, "post", "shares", json={"by": by, "without": without})["texts"]) == texts
+        assert dict(settled(page, "post", "shares", json={"by": by})["texts"]) == texts
     assert printed_table(printed, "subfolder") == in_table["subfolder"]
     for name, row in report_table(report, "subfolder").items():
         assert row.items() >= in_table["subfolder"][name].items()

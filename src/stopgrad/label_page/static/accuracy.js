@@ -19,7 +19,7 @@ export function imagesLeft({ to_check: checks, to_audit: draws }) {
 
 function ofTable() {
   const { check } = store.state;
-  if (check?.is_pending) return { title: "This table", figure: "being computed", reason: "A class is newer than the audit, so the classifier is fitted again." };
+  if (check?.is_pending) return { title: "This table", figure: "being computed", reason: "This figure needs the classifier of your latest labels, which is being fitted." };
   if (!check?.text || !(check.audited || check.stage === "done" || isReached(check))) return undefined;
   const isRising = check.stage !== "done" && !isReached(check);
   return { title: "This table", figure: check.text, reason: restsOn(check), caveat: isRising && "The audit is not finished, so this bound is still low." };

@@ -38,7 +38,7 @@ export class Checking extends Source {
     if (needed && stage) return ["First label a few images", "Checking begins with 40 labels of two classes or more."];
     if (stage === "goal") return ["How accurate must your table be?", "The table gives every image a class. Checking ends with a statement about it."];
     if (stage !== "done" || !check?.text) return ["Finding the likely errors", complete ? "This takes a moment." : "This begins once all images have a vector. You can label meanwhile."];
-    return [`The table is ${check.text}`, ""];
+    return [`The table ${check.find.length ? "has" : "is"} ${check.text}`, ""];
   }
 
   advice(stage) {
