@@ -78,6 +78,8 @@ class Callback:
         >>> class Length(Callback):
         ...     def on_step_end(self, trainer, nodes):
         ...         trainer.log(length=nodes.z[0].norm(dim=1).mean())
+        >>> Length.on_epoch_end is Callback.on_epoch_end  # it does nothing
+        True
     """
 
     def on_train_start(self, trainer: "Trainer") -> None:
