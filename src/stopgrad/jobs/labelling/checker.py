@@ -136,7 +136,7 @@ class Checker:
             return _Standing(None, {"stage": GOAL})
         if not has_enough(labels := known.labels):
             return _Standing(None, {"stage": LABELS, "goal": audit.accuracy})
-        checking = self.forecast and self.forecast.checking(labels, audit)
+        checking = None if self.forecast is None else self.forecast.checking(labels, audit)
         work = checking or _without_fit(labels, audit)
         figures = dict(work.figures()) | (
             {} if checking else {"stage": WAITING, "to_check": None, "to_audit": None}
