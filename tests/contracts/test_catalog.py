@@ -96,7 +96,8 @@ def test_the_list_for_programs():
     for row in listed["methods"]:
         entry = CATALOG[row["name"]]
         assert row["paper"] == entry.paper
-        assert row["notes"] == entry.method.notes()
+        light = [note for note in row["notes"] if "its light form" in note]
+        assert (row["notes"], len(light)) == ([*entry.method.notes(), *light], bool(entry.light))
         assert row["equation"] == entry.method.explain()
         # the parts are the whole method: it can be built from them
         assert type(entry.method).model_validate(row["parts"]) == entry.method

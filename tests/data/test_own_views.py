@@ -14,7 +14,7 @@ from torchvision.transforms import v2
 from stopgrad.data.batches import CalledBatches
 from stopgrad.data.drawings import drawings
 from stopgrad.data.in_memory.normalised import stated_by
-from stopgrad.data.in_memory.samples import Samples
+from stopgrad.data.in_memory.samples import SampleStore
 from stopgrad.data.in_memory.yielded import Yielded
 from stopgrad.data.own_views import CalledViews, OwnViews, PerView
 from stopgrad.data.parts import ArrayPart, SamplePart
@@ -200,7 +200,7 @@ def test_arrays_stay_as_they_are_for_own_encoders_and_views(data, has_module, vi
 )
 def test_samples_are_finite_numbers_of_one_shape(data, says):
     with pytest.raises(UsageError, match=says):
-        Samples(data)
+        SampleStore(data)
 
 
 @pytest.mark.parametrize("shape", [(1,), (50,), (3, 50), (50, 3), (20, 30), (3, 9, 9), (2, 3, 4, 5)])

@@ -12,7 +12,7 @@ from stopgrad.data.decoding.choose_reading import FileContents, settle
 from stopgrad.data.files.caches.file_checks import Checks, Ints
 from stopgrad.data.files.caches.resized_images import Shrunk, limit
 from stopgrad.data.files.stores import Store
-from stopgrad.data.in_memory.samples import Samples
+from stopgrad.data.in_memory.samples import SampleStore
 from stopgrad.data.objects.store import Objects
 from stopgrad.data.parts import FilePart, Part, SamplePart, load_parts, loaded_side
 from stopgrad.data.settings import DataSettings, fit_of
@@ -130,7 +130,7 @@ class Found:
 
     def settled(self, settings: DataSettings) -> "Found":
         """Decide how the images are read, see `settle`, and skip those that cannot be read so."""
-        if isinstance(self.store, Samples):
+        if isinstance(self.store, SampleStore):
             return self
         contents = settle(self.store, self.checks, np.concatenate(list(self.rows.values())), settings)
         if isinstance(self.store, Tiles) and self.store.pixel_size != settings.pixel_size:
@@ -198,7 +198,7 @@ def build_parts(
 
     ``label`` has the class of each row of the store.
     """
-    if isinstance(found.store, Samples):
+    if isinstance(found.store, SampleStore):
         return {name: _samples(found, found.store, own, label) for name, own in rows.items()}
     everything = np.concatenate(list(rows.values()))
     shape = _shape_in_memory(found, everything, settings) if in_memory else None
@@ -227,7 +227,7 @@ def never_kept(found: Found, rows: Ints, settings: DataSettings) -> FilePart:
     return _files(found, rows[:0] if kept else rows, None, settings, None)
 
 
-def _samples(found: Found, store: Samples, rows: Ints, label: Ints | None) -> SamplePart:
+def _samples(found: Found, store: SampleStore, rows: Ints, label: Ints | None) -> SamplePart:
     labels = None if label is None else torch.from_numpy(label[rows])
     groups = None if found.group is None else torch.from_numpy(found.units[rows])
     return SamplePart(store.values[rows], labels, list(map(store.name, rows.tolist())), groups=groups)

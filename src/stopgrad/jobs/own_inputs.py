@@ -15,7 +15,7 @@ from stopgrad.config.own_code import own_views
 from stopgrad.config.parse import merge
 from stopgrad.config.recipes import SAMPLES
 from stopgrad.data.in_memory.items import columns_of, with_images
-from stopgrad.data.in_memory.samples import Samples
+from stopgrad.data.in_memory.samples import SampleStore
 from stopgrad.data.in_memory.yielded import Yielded, is_picture, views_in
 from stopgrad.data.own_views import CalledViews, FirstViews, PerView
 from stopgrad.data.sources import DataSettings, load_dataset
@@ -79,7 +79,7 @@ def with_own_inputs(given: Mapping[str, Any]) -> dict[str, Any]:
         load_dataset(data, most=8, in_memory=False).train, own_views(given["views"]), 0
     )
     follow: dict[str, Any] = {"view_count": views.per_call} if views.per_call > 1 else {}
-    if isinstance(store := getattr(data.opened.images, "store", None), Samples):
+    if isinstance(store := getattr(data.opened.images, "store", None), SampleStore):
         fixed: dict[str, Any] = {"encoder": {"shape": tuple(store.values.shape[1:])}}
         if given.get("recipe", "auto") == "auto":
             fixed["recipe"] = SAMPLES

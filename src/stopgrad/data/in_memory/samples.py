@@ -20,7 +20,7 @@ from stopgrad.errors import UsageError, first_line
 from stopgrad.labels.in_memory.arrays import label_of_item
 
 
-class Samples(Store):
+class SampleStore(Store):
     """A user's numbers in memory. Their names are their positions.
 
     Attributes:

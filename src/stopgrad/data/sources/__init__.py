@@ -25,7 +25,7 @@ from stopgrad.data.finding.folder import find_folder
 from stopgrad.data.finding.folder_index import has_images, kept_by_command, listed_once, within_command
 from stopgrad.data.finding.huggingface import find_huggingface
 from stopgrad.data.finding.webdataset import find_webdataset
-from stopgrad.data.in_memory.samples import Samples
+from stopgrad.data.in_memory.samples import SampleStore
 from stopgrad.data.parts import ArrayPart, FilePart, Part, SamplePart, hold_out
 from stopgrad.data.settings import NONE, DataSettings
 from stopgrad.data.skipped import Skipped
@@ -235,7 +235,7 @@ def to_decode(settings: DataSettings, *, always: bool = False) -> FilePart | Non
     None for a stream, and for a data set that is not made of image files.
     """
     settings, found = _find(settings)
-    if not isinstance(found, Found) or isinstance(found.store, Samples):
+    if not isinstance(found, Found) or isinstance(found.store, SampleStore):
         return None
     rows = _trainable(found, settings).used(settings.limit)
     return (never_kept if always else undecoded)(found, np.concatenate(list(rows.values())), settings)

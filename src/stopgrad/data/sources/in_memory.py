@@ -19,7 +19,7 @@ from stopgrad.data.files.storage import Url, is_folder, place_of
 from stopgrad.data.finding.folder import find_folder
 from stopgrad.data.in_memory.axes import checked
 from stopgrad.data.in_memory.items import columns_of, items_of
-from stopgrad.data.in_memory.samples import Samples
+from stopgrad.data.in_memory.samples import SampleStore
 from stopgrad.data.in_memory.store import InMemory, Listed
 from stopgrad.data.settings import NONE, DataSettings, Opened
 from stopgrad.data.usual_names import LABELS
@@ -108,7 +108,7 @@ def is_settings(images: ImagesLike) -> bool:
 def as_data(images: ImagesLike, are_samples: bool = False, **about: Any) -> dict[str, Any]:
     """Return the data settings of any images. ``about`` has attributes of `Images`.
 
-    With ``are_samples``, they are inputs that are no images, see `Samples`.
+    With ``are_samples``, they are inputs that are no images, see `SampleStore`.
 
     Raises:
         UsageError: if an image cannot be read, or its axes, its column or its label are in doubt.
@@ -181,7 +181,7 @@ def _store_of(given: Images) -> InMemory | Listed:
     return Listed(items.paths) if items.paths else InMemory(items, axes)
 
 
-def _samples_of(given: Images) -> Samples:
+def _samples_of(given: Images) -> SampleStore:
     """Open samples. Columns of a table that hold its labels, groups or batches are no inputs."""
     values = given.images
     if (columns := columns_of(values)) and hasattr(values, "shape"):
@@ -192,7 +192,7 @@ def _samples_of(given: Images) -> Samples:
                 f"data: the column {usual[0]} would be an input; name it with labels=, or drop it"
             )
         values = values[[name for name in columns if name not in named]]
-    return Samples(values)
+    return SampleStore(values)
 
 
 def _open(given: Images, are_samples: bool) -> GivenImages:
@@ -205,12 +205,12 @@ def _open(given: Images, are_samples: bool) -> GivenImages:
     return GivenImages(store, table, _own_labels(store), labels, groups, batches)
 
 
-def _in_order(what: str, values: Any, images: Any, store: InMemory | Listed | Samples) -> Cells:
+def _in_order(what: str, values: Any, images: Any, store: InMemory | Listed | SampleStore) -> Cells:
     ids = list(map(store.name, range(len(store))))
     return by_position(what, values, images, ids, store.root if isinstance(store, Listed) else None)
 
 
-def _own_labels(store: InMemory | Listed | Samples) -> Cells | None:
+def _own_labels(store: InMemory | Listed | SampleStore) -> Cells | None:
     """Return the labels that came with the items. Some data sets give an index or a name there instead."""
     if isinstance(store, Listed) or (distinct := set(store.labels)) == {None}:
         return None

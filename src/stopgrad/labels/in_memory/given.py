@@ -8,7 +8,7 @@ from stopgrad.data.decoding.formats.dicom import GROUP_TAGS
 from stopgrad.data.files.blobs import Texts
 from stopgrad.data.files.storage import place_of
 from stopgrad.data.in_memory.items import columns_of
-from stopgrad.data.in_memory.samples import Samples
+from stopgrad.data.in_memory.samples import SampleStore
 from stopgrad.data.in_memory.store import InMemory, Listed
 from stopgrad.data.settings import NONE, DataSettings
 from stopgrad.errors import UsageError
@@ -28,7 +28,7 @@ class GivenImages:
         labels, groups, batches: what the user has given.
     """
 
-    store: InMemory | Listed | Samples
+    store: InMemory | Listed | SampleStore
     table: Any = None
     own: Cells | None = None
     labels: Cells | None = None
