@@ -32,7 +32,7 @@ def pretrain(
     ] = None,
     method: Annotated[
         str | None,
-        typer.Option(help="Training method, from `stopgrad methods`, or your own as FILE.py:NAME."),
+        typer.Option(help="Training method, from `stopgrad methods`. Or your own, as FILE.py:NAME."),
     ] = None,
     model: Annotated[
         str | None,

@@ -38,7 +38,7 @@ def sweep(
         typer.Option(
             "--method",
             metavar="METHOD...",
-            help="Training method, from `stopgrad methods`, or your own as FILE.py:NAME. List several.",
+            help="Training method, from `stopgrad methods`. Or your own, as FILE.py:NAME. List several.",
         ),
     ] = None,
     vary: Annotated[
