@@ -42,7 +42,7 @@ THIRD = 0.05
 """Share of an image's doubt that goes to other classes than its best two."""
 
 
-class Found(TypedDict):
+class Recall(TypedDict):
     """With 95 % confidence: the share of a class's images that the table gives that class ``at_least``, and
     the most that are ``missing``."""
 
@@ -211,7 +211,7 @@ class Checking:
             self._bounds_shares and is_easy(1 - errors / total, largest / total)
         )
 
-    def found(self, sums: Mapping[str, Sequence[str]]) -> dict[str, Found] | None:
+    def found(self, sums: Mapping[str, Sequence[str]]) -> dict[str, Recall] | None:
         """Return how much of each class, and of some ``sums`` of classes, is found; None before an audit."""
         if not self._bounds_shares:
             return None
@@ -223,13 +223,13 @@ class Checking:
             for name, own in masks.items()
         }
 
-    def _found(self, members: Mask, errors: int) -> Found:
+    def _found(self, members: Mask, errors: int) -> Recall:
         """Return the worst case for some classes (T,), if so many ``errors`` are false alarms or misses."""
         given, is_open = members[self.delivered], ~self.labels.known
         alarms = np.arange(min(errors, (given & is_open).sum()) + 1)
         hits, misses = given.sum() - alarms, np.minimum(errors - alarms, (~given & is_open).sum())
         at_least = 1 - float((misses / np.maximum(hits + misses, 1)).max())
-        return Found(at_least=at_least, missing=int(misses[0]), text=f"{_rounded_down(at_least)} %")
+        return Recall(at_least=at_least, missing=int(misses[0]), text=f"{_rounded_down(at_least)} %")
 
     def _names(self, members: Mask | None) -> list[str]:
         return [] if members is None else [self.labels.classes[number] for number in np.flatnonzero(members)]

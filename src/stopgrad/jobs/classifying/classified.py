@@ -4,7 +4,7 @@ from typing import Any
 
 from stopgrad._utils.results import TableResult
 from stopgrad.classifiers.batches import BatchFigures
-from stopgrad.classifiers.checking import Found, TableFigures
+from stopgrad.classifiers.checking import Recall, TableFigures
 from stopgrad.classifiers.trust import ClassFigures, Confusion, Estimate
 from stopgrad.jobs.classifying._conditions import Comparison
 from stopgrad.jobs.classifying._shift import ShiftFigures
@@ -46,7 +46,7 @@ class Classified(TableResult):
     """The classes of each sum. ``counts`` and ``shares`` list the sums after the classes."""
     comparisons: dict[str, Comparison]
     """For conditions, such as "arm": their ``samples``, the ``differences``, and what that ``says``."""
-    found: dict[str, Found] | None
+    found: dict[str, Recall] | None
     """With an audit, for each class and sum: the share found ``at_least``, and the most ``missing``."""
     new_samples: dict[str, Any] | None
     """The accuracy with each image's sample held out, if that is much lower; ``by`` names the samples."""
