@@ -126,9 +126,9 @@ def test_the_shares_follow_the_labels_and_their_images_have_no_suggestion(start)
     )
     page.get_by_role("checkbox", name="stroma").uncheck()
     expect(page.locator(".shares thead th")).to_have_text(
-        ["whole folder", "images counted", "labels", *KINDS[:2]]
+        ["whole folder", "images", "labels", "counted", *KINDS[:2]]
     )
-    expect(page.locator(".shares tbody td").first).to_have_text("100")
+    expect(page.locator(".shares tbody td").nth(2)).to_have_text("100")
     expect(start("shares").get_by_role("checkbox", name="stroma")).not_to_be_checked()  # in a second tab
     page.bring_to_front()
     page.get_by_role("link", name="Narrow the intervals").click()
@@ -139,7 +139,7 @@ def test_the_shares_follow_the_labels_and_their_images_have_no_suggestion(start)
     labels |= answer(page, 1)
     assert (table(), rows()[-1]["asked"]) == (labels, "directed")
     step(page, "Results")
-    expect(page.locator(".shares tbody tr")).to_contain_text("all10016")
+    expect(page.locator(".shares tbody tr")).to_contain_text("all15016100")
 
 
 def test_the_shares_in_the_page_are_the_texts_of_the_terminal(start, stopgrad):

@@ -119,7 +119,7 @@ class Person:
         self.gave(dict.fromkeys(images, name))
         left = [image for image in tiles(page) if image not in answers(page)] if tiles(page) else []
         if left and (confirm := page.get_by_role("button", name="Confirm")).count():
-            click(page, *(chosen := left[:2] if source != CHECK else []))
+            click(page, *(chosen := left[:2] * (source == "Find more")))
             suggested = confirm.inner_text().split("“")[1].rstrip("”")
             self.push(confirm, "Enter")
             self.gave(dict.fromkeys(chosen or left, suggested))

@@ -72,12 +72,10 @@ class Pathologist:
         kinds = [
             (one, self.truth[Path(one.get_attribute("alt")).name]) for one in page.locator(".tile img").all()
         ]
-        *corrected, (last, _) = [(tile, name) for tile, name in kinds if name not in asked]
-        for tile, name in corrected:
+        for tile, name in [(tile, name) for tile, name in kinds if name not in asked]:
             tile.click()
             page.locator(".classes").get_by_role("button", name=name).click()
             self.idle()
-        last.click()
         self.picture("check.jpg")
         page.goto("about:blank")
         while (found := self.post("check", {}))["stage"] != "done":
@@ -87,7 +85,7 @@ class Pathologist:
 
     def write(self):
         self.post("leave_out", {"without": ["empty"]})
-        self.page.set_viewport_size({"width": 1366, "height": 1060})
+        self.page.set_viewport_size({"width": 1366, "height": 1120})
         self.page.goto(f"{self.home}/results")
         self.page.get_by_role("button", name="Write the results").click()
         self.page.get_by_role("link", name="Download the report").wait_for()

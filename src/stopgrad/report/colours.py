@@ -4,7 +4,7 @@ import colorsys
 from collections.abc import Iterable, Sequence
 
 _FIRST = (
-    "#1f77b4", "#ff7f0e", "#2ca02c", "#d62728", "#9467bd", "#8c564b", "#e377c2", "#e6d530", "#17becf",
+    "#1f77b4", "#ff7f0e", "#2ca02c", "#d62728", "#9467bd", "#8c564b", "#e377c2", "#bcbd22", "#17becf",
     "#4f6272", "#aec7e8", "#ffbb78", "#98df8a", "#ff9896", "#4a3fd4", "#7a7a10",
 )  # fmt: skip
 """They all show on white and on a dark page."""

@@ -260,7 +260,7 @@ def _in_words(entries: Mapping[str, tuple[Entry, Entry]], refused: int) -> str:
         return f"{counted(refused, 'image')} set aside"
     if names == {""}:
         had_labels = any(old.label for old, _ in entries.values())
-        return f"removing the label of {what}" if had_labels else f"skipping {what}"
+        return f"removing the label of {what}" if had_labels else f"“unsure” for {what}"
     return f"“{names.pop()}” for {what}" if len(names) == 1 else f"the labels of {what}"
 
 

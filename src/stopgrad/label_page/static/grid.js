@@ -253,6 +253,8 @@ export class Grid {
   confirm() {
     return this.#save(() => {
       const { suggestion, page } = this, accepted = this.#accepted();
+      // they may have been selected for being wrong
+      if (page.isLikely && this.selection.length) return "First give the selected images their class, or press Esc. Then confirm the others.";
       const refused = page.learns ? page.images.filter((one) => isOpen(one) && !accepted.includes(one)) : [];
       if (!suggestion || !accepted.length) return [];
       return [...accepted.map((one) => [one, { label: suggestion, asked: this.#askedAs(one), is_typed: false }]), ...refused.map((one) => [one, { refuses: suggestion }])];
@@ -275,7 +277,7 @@ export class Grid {
 
   #accepted() {
     const { page, selection } = this;
-    return page.isAlone ? page.images : selection.length || !page.isLikely ? selection : page.images.filter(isOpen);
+    return page.isAlone ? page.images : page.isLikely ? page.images.filter(isOpen) : selection;
   }
 
   #removable() {
@@ -390,12 +392,13 @@ export class Grid {
     for (const tile of this.tiles) tile.draw(this.#selected.has(keyOf(tile.image)), source.caption(tile.image, page));
     const accepted = this.#accepted().length, removable = this.#removable(), elsewhere = this.#selected.size - count;
     const isMany = images.length > 0 && !isAlone, isPaged = total > PAGE;
-    const whom = count ? `${count} as` : !page.isLikely ? "as" : `${accepted < images.length ? "the other" : "all"} ${accepted} as`;
+    const isEarly = page.isLikely && count > 0; // to confirm
+    const whom = isAlone ? "" : page.isLikely ? `${accepted < images.length ? "the other" : "all"} ${accepted} as ` : `${count || "the selected"} as `;
     for (const [one, isShown, words, isEnabled = true] of [
       [this.all, isMany, "Select all"],
       [this.none, isMany && count + elsewhere > 0, `${count} selected${elsewhere > 0 ? `, ${elsewhere} on other pages` : ""}`],
       [this.remove, isMany, page.learns && !removable.some(({ label }) => label) ? `Not “${suggestion}”` : "Remove the label", removable.length > 0],
-      [this.accept, Boolean(suggestion && images.length), `Confirm ${isAlone ? "" : `${whom} `}“${suggestion}”`, accepted > 0],
+      [this.accept, Boolean(suggestion && images.length), isEarly ? "Confirm" : `Confirm ${whom}“${suggestion}”`, accepted > 0],
       [this.previous, isPaged, "", this.start > 0],
       [this.next, isPaged || (isMany && page.learns), page.learns ? "None of these" : "Next", !isPaged || this.start + PAGE < total],
       [this.smaller, images.length > 0, "", isMany && store.kept("zoom") > 0],
@@ -405,6 +408,7 @@ export class Grid {
       write(one.words, words);
     }
     this.none.title = "Select none. An answer goes only to the images on the screen.";
+    this.accept.classList.toggle("main", !isEarly);
     this.accept.classList.toggle("waiting", this.isBusy);
     write(this.range, isPaged ? `${number(Math.min(this.start + 1, total))} to ${number(Math.min(this.start + PAGE, total))} of ${number(total)}` : "");
   }

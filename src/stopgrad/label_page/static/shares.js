@@ -5,7 +5,7 @@ import { pageAddress, store } from "./store.js";
 
 const ROWS = 200; // of more samples, those with the widest intervals are shown
 const WAYS = { all: "whole folder" };
-const COLUMN = 112, BEFORE = 300; // px of a class, and of the columns before the classes
+const COLUMN = 112, BEFORE = 360; // px of a class, and of the columns before the classes
 
 /** What a sample is, as it was last chosen in this tab. The random draws follow it. */
 export const sampleKind = () => ({ by: store.kept("shares")?.by ?? null });
@@ -29,10 +29,10 @@ function tablesOf({ by, samples, texts, counted }, across) {
   const caption = () => (all.length > ROWS ? [make("caption", { textContent: `The ${ROWS} least certain of ${number(all.length)} samples` })] : []);
   return Array.from({ length: parts }, (_, part) => classes.slice(part * size, (part + 1) * size)).map((some) => make(
     "table", {}, ...caption(),
-    make("thead", {}, make("tr", {}, ...[WAYS[by] ?? by, isPart ? "images counted" : "images", "labels", ...some.map(named)].map((one) => make("th", {}, one)))),
+    make("thead", {}, make("tr", {}, ...[WAYS[by] ?? by, "images", "labels", ...(isPart ? ["counted"] : []), ...some.map(named)].map((one) => make("th", {}, one)))),
     make("tbody", {}, ...all.slice(0, ROWS).map(([name, one]) => make(
       "tr", {}, make("th", { scope: "row", textContent: name || (by === "all" ? "all" : "(none)") }),
-      ...[counted[name], one.labels].map((count) => make("td", { textContent: number(count) })), ...some.map((own) => cell(own, one)),
+      ...[one.images, one.labels, ...(isPart ? [counted[name]] : [])].map((count) => make("td", { textContent: number(count) })), ...some.map((own) => cell(own, one)),
     ))),
   ));
 }
@@ -79,6 +79,6 @@ export class Shares {
     redraw(this.counted, [store.state.classes], () => ["Count", ...store.classes.map((name) => make("label", {}, make("input", { type: "checkbox", value: name }), ` ${name}`))]);
     if (!store.isChanging) for (const box of this.counted.querySelectorAll("input")) box.checked = !without.includes(box.value);
     this.tables.classList.toggle("outdated", !isCurrent);
-    redraw(this.tables, [found?.by, found?.samples, across, store.state.classes], () => (found?.samples ? tablesOf(found, across) : []));
+    redraw(this.tables, [found?.by, found?.samples, across, store.state.classes, without], () => (found?.samples ? tablesOf(found, across) : []));
   }
 }

@@ -52,7 +52,7 @@ export class Tile {
     const colour = label && store.colourOf(label);
     this.box.checked = isSelected;
     this.element.classList.toggle("selected", isSelected);
-    this.element.classList.toggle("passed", Boolean(other && !label));
+    this.element.classList.toggle("passed", Boolean(refused && !label));
     this.element.style.setProperty("--class", colour || "transparent");
     redraw(this.answer, [label, colour, other], () => [label ? named(label) : other]);
     redraw(this.caption, caption, () => [caption]);

@@ -11,7 +11,7 @@ export const PAGE = 24; // images
  * - `images`, each with its `id`, `stamp` and `label`;
  * - `total`, if they are the part of a list from `start` on. Otherwise the next call gives the next round;
  * - `isAlone`, if they are shown one after the other. Each then says how it is `asked`, and may have a `suggestion`;
- * - `suggestion`, the class that Enter gives. If it `isLikely`, Enter gives it to all when none is selected;
+ * - `suggestion`, the class that Enter gives. If it `isLikely`, all images without an answer get it, and else the selected ones;
  * - `learns`, if images that do not get that class are not offered for it again.
  *
  * A source never saves a label, and knows nothing of the selection and the keys.
