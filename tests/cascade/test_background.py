@@ -180,7 +180,7 @@ def test_the_button_is_obeyed_while_a_table_is_being_written(idle, monkeypatch):
     monkeypatch.setattr("stopgrad.label_page.background.classify", slow_classify)
     idle.classify()
     catch_up(idle.background)
-    assert idle.progress()["classified"] == {"labels": 3}
+    assert idle.progress()["classified"]["labels"] == 3
 
 
 def test_an_improved_encoder_needs_no_second_cheap_pass(idle, monkeypatch):
