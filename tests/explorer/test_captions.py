@@ -11,6 +11,8 @@ from stopgrad.explorer.pictures import drawn
 from stopgrad.explorer.views import OFF, VIEWS, Slider
 from stopgrad.lab.figures import make_sketch
 from stopgrad.lab.papers.tian2021 import fig10
+from stopgrad.theory.basins import collapses
+from stopgrad.theory.figures.hyper_parameters import phases
 from stopgrad.theory.modes import Modes
 from stopgrad.theory.triplet import slopes
 
@@ -180,6 +182,18 @@ def test_the_texts_of_a_phase_diagram(tau):
     ]
     assert not any("never moves" in text for text in texts.flat)
     assert ("β =" in caption(sketch)) == (tau is None)
+
+
+@pytest.mark.parametrize("changes", [{}, *(pytest.param(one, marks=ci) for one in (
+    {"fixed_tau": 1.0}, {"s0": 1e-12}, {"p0": -1.0, "s0": 0.1}, {"alpha_p": 0.1, "sigma2": 0.0},
+))])  # fmt: skip
+def test_a_phase_diagram_agrees_with_an_exact_solution(changes):
+    eta, beta = np.meshgrid(np.linspace(0, 0.4, 9), np.geomspace(0.03, 3, 3))
+    start = {"p0": 0.3, "s0": 0.2, "eta": eta, "beta": beta} | changes
+    s, lost = phases(start | {"t_end": 200.0}, "s")
+    exact = Modes(**start).final(200.0)
+    np.testing.assert_allclose(s, exact.s, rtol=1e-4, atol=1e-4)
+    assert (lost == collapses(Modes(**start).at(exact)).numpy()).all()
 
 
 def test_the_bound_of_raft():

@@ -115,7 +115,9 @@ def test_at_the_double_root_a_moving_target_is_followed_no_longer_than_it_takes(
     and at p = p-, p' >= 0. Where p, w and w_a are all below p-, everything collapses.
     """
     steps, advance = [], solver._advance
-    monkeypatch.setattr(solver, "_advance", lambda *given: steps.append(None) or advance(*given))
+    monkeypatch.setattr(
+        solver, "_advance", lambda *given, **more: steps.append(None) or advance(*given, **more)
+    )
     sigma2, beta = np.array([[0.0], [1.5], [0.0]]), np.array([[0.1], [1.0], [3.0]])
     edge = 0.5 / (1 + sigma2)
     p0 = edge * np.array([0.1, 0.5, 0.9, 1.001, 1.1, 2.0, 4.0])

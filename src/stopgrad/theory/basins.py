@@ -48,10 +48,11 @@ EDGE = 161
 STRETCHES = 8
 
 
-def collapses(modes: Modes) -> Tensor:
+def collapses(modes: Modes, rtol: float | None = None) -> Tensor:
     """Return whether each mode ends at s = 0, as a bool tensor of the modes' shape.
 
     Starts exactly on the edge count as escaping. They are a set of measure zero that includes the saddle.
+    ``rtol`` replaces `RTOL` where the starts are known less exactly.
 
     Examples:
         >>> starts = Modes(p0=[0.05, 0.5], s0=[0.0025, 0.25], eta=0.09, sigma2=0.0, fixed_tau=1.0)
@@ -65,7 +66,7 @@ def collapses(modes: Modes) -> Tensor:
     collapsed = (known > 0).reshape(-1)
     rest = (known == 0).nonzero()[:, 0]
     if rest.numel():
-        collapsed[rest] = _followed(modes, rest)
+        collapsed[rest] = _followed(modes, rest, rtol or RTOL)
     return collapsed.reshape(modes.p0.shape)
 
 
@@ -88,7 +89,7 @@ def _sign(collapsed: Tensor) -> Tensor:
     return torch.where(collapsed, 1, -1)
 
 
-def _followed(modes: Modes, rows: Tensor) -> Tensor:
+def _followed(modes: Modes, rows: Tensor, rtol: float) -> Tensor:
     """Solve modes with eta > 0 until each is in a region that no solution leaves; return which collapse."""
     y, parameters = modes.state
     parameters = tuple(p[rows] for p in parameters)
@@ -111,7 +112,7 @@ def _followed(modes: Modes, rows: Tensor) -> Tensor:
     if rows.numel() == 1:
         t, y = _one_followed(modes.rates, y, parameters, horizon, decided)
     else:
-        end = solver.solve(modes.rates, y, parameters, horizon, rtol=RTOL, stop=decided, compiled=False)
+        end = solver.solve(modes.rates, y, parameters, horizon, rtol=rtol, stop=decided, compiled=False)
         t, y = end.t, end.y
     fate = region(t, y, parameters)
     p = observe(t, y, parameters)[0]
@@ -153,7 +154,13 @@ def _region_free(t: Tensor, y: solver.State, parameters: solver.State) -> Tensor
     size = torch.maximum(p.abs(), torch.maximum(weight, target.abs()))
     distance = torch.maximum((p - far).abs(), torch.maximum((weight - far).abs(), (target - far).abs()))
     inside = ((~upper | (c == 0)) & (p <= 0)) | (size < near)
-    return torch.where(near.isnan() | inside, 1, torch.where(distance < ARRIVED * (far - near), -1, 0))
+    # Neither weight falls below a floor at which p is between the roots, as there the online one grows.
+    # weight^2 - p^2 only shrinks, so p at the floor stays between them
+    floor = torch.minimum(torch.minimum(weight, target), (near + far) / 2)
+    square = floor**2 - (weight**2 - p**2)
+    outside = (p > 0) & (floor > near) & (square > near**2) & (square < far**2)
+    outside = outside | (distance < ARRIVED * (far - near))
+    return torch.where(near.isnan() | inside, 1, torch.where(outside, -1, 0))
 
 
 def separatrix(

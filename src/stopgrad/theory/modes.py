@@ -119,6 +119,7 @@ class Modes:
         t_end: Any,
         *,
         rtol: float = 1e-8,
+        atol: float = solver.ATOL,
         lowest_k: bool = False,
         compiled: bool | None = None,
         progress: Callable[[int], None] | None = None,
@@ -128,7 +129,7 @@ class Modes:
         Args:
             t_end: end time, >= 0; broadcast with the modes.
             lowest_k: also find the smallest k(t) over [0, t_end]; this takes longer.
-            compiled: see :func:`stopgrad.theory.solver.solve`.
+            rtol, atol, compiled: see :func:`stopgrad.theory.solver.solve`.
             progress: called with the number of modes finished since its last call.
 
         Raises:
@@ -138,7 +139,7 @@ class Modes:
         y, parameters = replace(self, p0=self.p0.expand(end.shape)).state
         solution = solver.solve(
             self.rates, y, parameters, *_flat((end,)),
-            rtol=rtol, watch=_k if lowest_k else None, compiled=compiled, progress=progress,
+            rtol=rtol, atol=atol, watch=_k if lowest_k else None, compiled=compiled, progress=progress,
         )  # fmt: skip
         p, s, tau = (value.reshape(end.shape) for value in observe(solution.t, solution.y, parameters))
         lowest = None if solution.lowest is None else solution.lowest.reshape(end.shape)

@@ -117,6 +117,7 @@ def solve(
     t_end: Tensor,
     *,
     rtol: float = 1e-8,
+    atol: float = ATOL,
     stop: Stop | None = None,
     watch: Watch | None = None,
     compiled: bool | None = None,
@@ -129,6 +130,7 @@ def solve(
         parameters: tensors of shape (B,), passed to ``rates``, ``stop`` and ``watch``.
         t_end: end of each problem, shape (B,), >= 0.
         rtol: bound on the error of a step, relative to the larger of the values before and after it.
+        atol: added to that bound. It saves the steps that follow a decay over many orders of magnitude.
         stop: function that marks problems as finished before ``t_end``.
         watch: a quantity whose minimum over time is returned. A minimum inside a step is found by repeating
             the step with a smaller size, so it is as accurate as the state.
@@ -143,13 +145,14 @@ def solve(
     if compiled is None:
         compiled = batch >= WORTH_COMPILING
     advance = _compiled_advance(rates, stop) if compiled else functools.partial(_advance, rates, stop)
+    advance = functools.partial(advance, atol=atol)
     chunk = CHUNK_CUDA if t_end.is_cuda else CHUNK_CPU
     parts = []
     for begin in range(0, batch, chunk):
         rows = slice(begin, begin + chunk)
         part = _solve_chunk(
             advance, rates, tuple(y[rows] for y in y0), tuple(p[rows] for p in parameters), t_end[rows],
-            rtol, watch, progress,
+            rtol, atol, watch, progress,
         )  # fmt: skip
         parts.append(part)
     return Solution(
@@ -200,12 +203,13 @@ def _solve_chunk(
     parameters: State,
     t_end: Tensor,
     rtol: float,
+    atol: float,
     watch: Watch | None,
     progress: Callable[[int], None] | None,
 ) -> Solution:
     t = torch.zeros_like(t_end)
     f0 = rates(t, y0, parameters)
-    h = torch.minimum(_first_step(rates, t, y0, f0, parameters, rtol), t_end)
+    h = torch.minimum(_first_step(rates, t, y0, f0, parameters, rtol, atol), t_end)
     front: Front = (t, h, y0, f0)
     watched = None if watch is None else watch(t, y0, parameters)
     lowest = None if watched is None else watched[0]
@@ -219,7 +223,10 @@ def _solve_chunk(
             if watch is not None and watched is not None and lowest is not None:
                 slope, watched = watched[1], watch(front[0], front[2], parameters)
                 lowest = torch.minimum(lowest, watched[0])
-                turned = ((slope < 0) & (watched[1] > 0)).nonzero()[:, 0]
+                # near a minimum, the quantity stays above its tangent
+                deepest = watched[0] - watched[1] * (front[0] - before[0])
+                matters = deepest < lowest - rtol * lowest.abs()
+                turned = ((slope < 0) & (watched[1] > 0) & matters).nonzero()[:, 0]
                 if turned.numel():
                     inside = _minimum(rates, watch, before, front, parameters, turned)
                     lowest[turned] = torch.minimum(lowest[turned], inside)
@@ -318,17 +325,18 @@ def _advance(
     parameters: State,
     t_end: Tensor,
     rtol: float,
+    atol: float = ATOL,
     compiled: bool = False,
 ) -> Front:
     """Try one step for every problem, and accept it where its error is within bounds."""
     t, h, y, f = front
     if compiled or not _are_few(t, h, *y, *f, *parameters, t_end):
-        t, h, y, f = _controlled(front, _torch_step(rates, t, h, y, f, parameters), t_end, rtol, torch)
+        t, h, y, f = _controlled(front, _torch_step(rates, t, h, y, f, parameters), t_end, rtol, atol, torch)
     else:
         before = (t.numpy(), h.numpy(), _arrays(y), _arrays(f))
         with np.errstate(all="ignore"):
             after = _controlled(
-                before, _numpy_step(rates, *before, _arrays(parameters)), t_end.numpy(), rtol, np
+                before, _numpy_step(rates, *before, _arrays(parameters)), t_end.numpy(), rtol, atol, np
             )
         t, h = _tensors(after[:2])
         y, f = _tensors(after[2]), _tensors(after[3])
@@ -337,13 +345,13 @@ def _advance(
     return t, h, y, f
 
 
-def _controlled(front: Any, stepped: Any, t_end: Any, rtol: float, of: Any) -> Any:
+def _controlled(front: Any, stepped: Any, t_end: Any, rtol: float, atol: float, of: Any) -> Any:
     """Return the `Front` after a step that was tried, in tensors or arrays; ``of`` is torch or NumPy."""
     t, h, y, f = front
     new, slope, error_5, error_3 = stepped
     square_5 = square_3 = 0.0
     for i in range(len(y)):
-        scale = of.maximum(of.abs(y[i]), of.abs(new[i])) * rtol + ATOL
+        scale = of.maximum(of.abs(y[i]), of.abs(new[i])) * rtol + atol
         square_5 = square_5 + of.square(error_5[i] / scale)
         square_3 = square_3 + of.square(error_3[i] / scale)
     error = h * square_5 / of.sqrt((square_5 + 0.01 * square_3) * len(y) + 1e-300)
@@ -356,17 +364,19 @@ def _controlled(front: Any, stepped: Any, t_end: Any, rtol: float, of: Any) -> A
 
 
 @functools.cache
-def _compiled_advance(rates: Rates, stop: Stop | None) -> Advance:
+def _compiled_advance(rates: Rates, stop: Stop | None) -> Callable[..., Front]:
     return torch.compile(
         functools.partial(_advance, rates, stop, compiled=True), dynamic=True, fullgraph=True
     )
 
 
-def _first_step(rates: Rates, t: Tensor, y: State, f: State, parameters: State, rtol: float) -> Tensor:
+def _first_step(
+    rates: Rates, t: Tensor, y: State, f: State, parameters: State, rtol: float, atol: float
+) -> Tensor:
     """First step size (Hairer, Norsett and Wanner, section II.4)."""
 
     def size(values: State) -> Tensor:
-        parts = [(v / (ATOL + rtol * a.abs())).square() for v, a in zip(values, y, strict=True)]
+        parts = [(v / (atol + rtol * a.abs())).square() for v, a in zip(values, y, strict=True)]
         return (sum(parts[1:], parts[0]) / len(parts)).sqrt()
 
     d0, d1 = size(y), size(f)

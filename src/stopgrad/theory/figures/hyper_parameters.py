@@ -9,9 +9,12 @@ from stopgrad.errors import UsageError, unknown
 from stopgrad.theory.basins import collapses
 from stopgrad.theory.figures import style
 from stopgrad.theory.modes import Modes
+from stopgrad.theory.solver import ATOL
 from stopgrad.theory.sweep import DEFAULTS, axis
 
 COLOURS = ("s", "min_k", "collapsed")
+RTOL = 1e-5  # of a step; finer than any scale of colours
+FADED = 1e-6  # errors below this share of the first weight do not count
 OF_TARGET = {"beta", "tau0"}  # they have an effect only if tau is not held
 
 
@@ -86,8 +89,10 @@ def phases(settings: Mapping[str, Any], colour: str) -> tuple[np.ndarray, np.nda
     start = dict(settings)
     t_end = start.pop("t_end")
     modes = Modes(**start)
-    final = modes.final(t_end, lowest_k=colour == "min_k")
-    lost = collapses(modes.at(final)).numpy()
+    # k needs the ratio of the weights, however small they get
+    atol = ATOL if colour == "min_k" else max(ATOL, FADED * float(modes.s0.min().clamp(max=1).sqrt()))
+    final = modes.final(t_end, rtol=RTOL, atol=atol, lowest_k=colour == "min_k")
+    lost = collapses(modes.at(final), RTOL).numpy()
     values = final.lowest_k if final.lowest_k is not None else final.s
     return values.numpy(), lost
 

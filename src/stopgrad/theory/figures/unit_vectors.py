@@ -74,7 +74,7 @@ def raft_mirror(
     figure = style.sketch(
         "RAFT and BYOL' from one encoder",
         f"The two methods have {said}.<br>"
-        "Left: a spread of 0 is a collapse. Right: at 0, p equals the target. At 4, it is opposite.",
+        "A spread of 0 is a collapse. At a distance of 0, p equals the target. At 4, it is opposite.",
         panels=("spread of the projections", "distance from the target"),
         height=290,
         gap=0.14,
@@ -112,7 +112,7 @@ def centre_and_residual(centring: float = 0.0, decorrelation: float = 0.0, seed:
     figure = style.sketch(
         "Centre and residual in training",
         f"{'The vectors collapse' if m_r[-1] < COLLAPSED else used}: the centre goes from {m_o[0]:.2f} to "
-        f"{m_o[-1]:.2f}.<br>Right: each line is the variance along one principal axis. Below {UNUSED:g}, we "
+        f"{m_o[-1]:.2f}.<br>Each green line is the variance along one principal axis. Below {UNUSED:g}, we "
         "call a direction unused.",
         panels=("centre and residual", "directions in use"),
         height=290,
