@@ -246,6 +246,15 @@ def test_nothing_serious_for_screen_readers(path, scheme, open_page):
 PATHS = ["/dynamics/mode", "/dynamics/matrices", "/runs", "/runs/no-predictor", "/ledger"]
 
 
+def test_a_telephone_shows_all_panels_below_each_other(open_page):
+    page = open_page("/dynamics/matrices")
+    page.set_viewport_size({"width": 390, "height": 800})
+    page.reload()
+    page.wait_for_selector(PLOT)
+    assert page.eval_on_selector(".wide", "(one) => one.scrollWidth <= one.clientWidth")
+    assert page.eval_on_selector(".plot", "(one) => one.layout.xaxis2.domain") == [0, 1]
+
+
 @pytest.mark.parametrize("path", PATHS)
 def test_a_telephone_need_not_scroll_sideways(path, open_page):
     page = open_page(path)

@@ -53,7 +53,27 @@ export const plotly = new Promise((resolve) => {
   else addEventListener("load", () => resolve(), { once: true });
 });
 
-const COLUMN = 205; // px that a panel of several needs; a narrow screen scrolls
+const COLUMN = 205; // px that a panel of several needs; on a narrow screen they are stacked
+const PANEL = 190, GAP = 85; // px: the height of a stacked panel, and the room for the titles between two
+
+/** Puts the panels of a layout below each other. */
+function stack(layout) {
+  const panels = Object.keys(layout).filter((key) => key.startsWith("xaxis"))
+    .map((key) => [layout[key], layout[`yaxis${layout[key].anchor.slice(1)}`]]);
+  const before = layout.height - layout.margin.t - layout.margin.b;
+  const tall = Math.max(PANEL, ...panels.map(([, y]) => 36 * (y.ticktext?.length ?? 0)));
+  const height = panels.length * (tall + GAP) - GAP;
+  const titles = panels.map(([x, y]) => layout.annotations?.find((one) => one.xref === "paper"
+    && one.x > x.domain[0] && one.x < x.domain[1] && Math.abs(one.y - y.domain[1]) < 0.001));
+  panels.forEach(([x, y], i) => {
+    const top = 1 - (i * (tall + GAP)) / height;
+    Object.assign(x, { domain: [0, 1], showticklabels: true });
+    Object.assign(y, { domain: [Math.max(0, top - tall / height), top], showticklabels: true });
+    if (titles[i]) Object.assign(titles[i], { x: 0.5, y: top });
+  });
+  if (layout.legend?.y < 0) layout.legend.y *= before / height;
+  layout.height += height - before;
+}
 
 const NUMBERS = { f8: Float64Array, f4: Float32Array, i4: Int32Array, u1: Uint8Array };
 
@@ -103,9 +123,10 @@ export class Picture {
     layout.height += top - above;
     layout.margin.t = top;
     if (this.clicked) layout.dragmode = false;
-    this.plot.style.height = `${layout.height}px`;
     const columns = new Set(Object.keys(layout).filter((key) => key.startsWith("xaxis")).map((key) => String(layout[key].domain)));
-    this.plot.style.minWidth = columns.size > 1 ? `${COLUMN * columns.size}px` : "";
+    const room = this.element.clientWidth || innerWidth;
+    if (columns.size > 1 && room < COLUMN * columns.size) stack(layout);
+    this.plot.style.height = `${layout.height}px`;
     return Plotly.react(this.plot, data, layout, config);
   }
 

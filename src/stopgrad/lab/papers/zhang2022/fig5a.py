@@ -104,7 +104,7 @@ FIG5A = Experiment(
     quick={"changes": {"epochs": 3}},
     arms=(Arm("SimSiam", {"final_bn": "plain"}), Arm("no final BN", {"final_bn": "none"})),
     seeds=SEEDS,
-    paper_data="CIFAR-100",
+    paper_data="an unnamed data set",
     paper_numbers={"SimSiam": {"eta_p": -0.5, "eta_z": 0.2}},
     corrected=NARROWED,
     rule=All(Within("SimSiam", "eta_p", high=0.0), Within("SimSiam", "eta_z", low=0.0), *IDENTITIES),

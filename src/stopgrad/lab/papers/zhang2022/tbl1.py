@@ -22,7 +22,7 @@ TBL1 = Trained(
         Arm(f"{AVERAGE}, no final BN", {"method": "simsiam-moving-average", **NO_BN}),
         Arm(f"{MEAN_10}, no final BN", {"method": "simsiam-eoa", **NO_BN}),
     ),
-    paper_data="CIFAR-100",
+    paper_data="an unnamed data set",
     paper_numbers={
         AVERAGE: reported(0.4657, False, std=0.0108 * SQRT_WIDTH),
         MEAN_10: reported(0.01, True, std=0.0),

@@ -33,7 +33,7 @@ TBL2 = Trained(
     "(mirror), with no predictor and no stop-gradient (naive), and with the predictor on both paths.",
     arms=(SIMSIAM, *VARIANTS),
     arms_at={"photographs": SHORT},
-    paper_data="CIFAR-100",
+    paper_data="an unnamed data set",
     paper_numbers={
         "SimSiam": reported(0.6662, False),
         "mirror": reported(0.01, True),

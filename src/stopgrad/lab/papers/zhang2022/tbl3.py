@@ -18,7 +18,7 @@ TBL3 = Trained(
         Arm("without r_e", {"method": "triplet-oe"}),
         Arm("without o_e", {"method": "triplet-re"}),
     ),
-    paper_data="CIFAR-100",
+    paper_data="an unnamed data set",
     paper_numbers={
         "all": reported(0.3621, False, std=0.020 * SQRT_WIDTH, m_o=0.026, m_r=0.99),
         "without r_e": reported(0.4741, False, std=0.02005 * SQRT_WIDTH, m_o=0.026, m_r=0.99),

@@ -49,7 +49,7 @@ TBL4 = Trained(
             for name, method in KEPT.items()
         ),
     ),
-    paper_data="CIFAR-100",
+    paper_data="an unnamed data set",
     paper_numbers={
         "both": reported(0.6662, False),
         # the paper does not say what its predictor learns from

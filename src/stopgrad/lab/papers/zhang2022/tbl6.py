@@ -108,7 +108,7 @@ TBL6 = Experiment(
         Arm("MLP, no final BN", {"method": "simsiam", "final_bn": "none"}),
     ),
     seeds=SEEDS,
-    paper_data="CIFAR-100",
+    paper_data="an unnamed data set",
     paper_numbers={"bias": {"cosine": 0.99}, "MLP": {"cosine": 0.89}},
     rule=HoldsIf(
         "the projector does not end with batch normalisation, which leaves almost no centre",
