@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from stopgrad.diagnostics import Reading, examine
 from stopgrad.diagnostics.diagnosis import VERDICTS
 from stopgrad.diagnostics.monitor import unjudged
-from stopgrad.diagnostics.remedies import FIXES
+from stopgrad.diagnostics.remedies import FAR_TOO_FAST, FIXES, fixes_for
 from stopgrad.diagnostics.rules import HUGE, RISEN, RULES, SETTLED_AFTER, Readings
 from stopgrad.diagnostics.verdict import fingerprint
 
@@ -474,3 +474,14 @@ def test_a_printed_diagnosis_has_a_line_for_each_statement():
     assert (
         str(replace(examine(run()), evidence=(), measures={}, confidence=0.9)) == "healthy (confidence 0.90)"
     )
+
+
+@pytest.mark.parametrize(
+    ("name", "rate", "lower"),
+    [("muon", 1e9, 0.01), ("muon", 0.06, 0.02), ("sgd", 1e9, 0.2), ("sgd", 0.6, 0.2)],
+)
+def test_an_absurd_rate_is_replaced_and_not_divided(name, rate, lower):
+    facts = {"settings": {"optimizer": {"name": name, "lr": rate}}}
+    for cause in (None, FAR_TOO_FAST) if (name, rate) == ("sgd", 1e9) else (None,):
+        flags = [fix.flags for fix in fixes_for("diverged", cause, facts)]
+        assert [one for one in flags if "lr=" in one] == [f"--set optimizer.lr={lower}"]

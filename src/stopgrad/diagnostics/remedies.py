@@ -344,6 +344,8 @@ def fixes_for(verdict: Verdict, cause: str | None, facts: Mapping[str, Any] | No
     own = _optimizer(facts)
     if own and first != LESS_DECAY and not _less_decay({"optimizer": own}):
         fixes = tuple(fix for fix in fixes if fix != LESS_DECAY)
+    if first == USUAL_LR:
+        fixes = tuple(fix for fix in fixes if fix != LOWER_LR)
     if facts and "stops_gradient" not in facts:  # fixes for every method come first
         fixes = tuple(sorted(fixes, key=lambda fix: fix in ASYMMETRIC and fix != first))
     if not facts.get("settings"):
@@ -462,9 +464,22 @@ def _last_norm(settings: Settings) -> dict[str, Any]:
     return {"projector": {"final_bn": "plain"}} if has_layers and projector.get("final_bn") != "plain" else {}
 
 
+MUON_RATE = 0.01  # about that of our recipes
+
+
 def _scaled_rate(settings: Settings, factor: float) -> dict[str, Any]:
     rate = _part(settings, "optimizer").get("lr")
     return {"optimizer": {"lr": float(f"{rate * factor:.3g}")}} if rate else {}
+
+
+def _lower_rate(settings: Settings) -> dict[str, Any]:
+    """Choose a third of the rate, or a usual one if a third would still be far too high."""
+    optimizer = _part(settings, "optimizer")
+    name, rate = optimizer.get("name", "sgd"), optimizer.get("lr") or 0
+    if name == "muon" and rate > 100 * MUON_RATE:
+        return {"optimizer": {"lr": MUON_RATE}}
+    is_far = rate > 10 * rates(name, settings.get("batch_size", 256))[1]
+    return _usual_rate(settings) if is_far else _scaled_rate(settings, 1 / 3)
 
 
 def _usual_rate(settings: Settings) -> dict[str, Any]:
@@ -513,7 +528,7 @@ CHANGES: dict[Fix, Callable[[Settings], dict[str, Any]]] = {
     SOME_DECAY: _some_decay,
     DECORRELATE: _decorrelate,
     LAST_BN: _last_norm,
-    LOWER_LR: lambda own: _scaled_rate(own, 1 / 3),
+    LOWER_LR: _lower_rate,
     USUAL_LR: _usual_rate,
     HIGHER_LR: lambda own: _scaled_rate(own, 10),
     CLIP: lambda own: {"optimizer": {"clip": 1.0}} if _part(own, "optimizer").get("clip") is None else {},

@@ -13,7 +13,8 @@ def cautions(result: JsonObject) -> list[str]:
     if result.get("knn") is None:
         return said
     read, copies = result.get("read") or {}, result.get("copies") or {}
-    if (balanced := result.get("knn_balanced")) is not None:
+    balanced = result.get("knn_balanced")
+    if balanced is not None and abs(balanced - result["knn"]) >= 0.01:
         said.append(
             f"The classes are uneven: the balanced accuracy, in which each counts the same, is "
             f"{100 * balanced:.1f} %."
