@@ -92,27 +92,36 @@ def test_the_claims_keep_the_groups_and_splits_of_a_folder(tmp_path):
 def test_trials_that_were_stored_without_the_groups_are_not_repeated(reproduce, ran, tmp_path):
     write(tmp_path / "photos", "a b")
     command = ("tian2021-tbl3", "--scale", "photographs", "--data-dir", "photos", "--seeds", "1")
-    reproduce(*command)
+    status = reproduce(*command).status
     with_column(tmp_path / "photos", "patient", lambda n: f"P{n // 2}")
     first, again = {trial.identity for trial in ran}, reproduce(*command)
     assert first == {trial.identity for trial in ran}
     assert "ignore the folder's own groups" in " ".join(again.err.split())
+    assert "--set data.rules=2" in " ".join(again.err.split())
+    assert (again.status, reproduce(*command, "--set", "data.rules=2").status) == (2, status)
+    assert first == {trial.identity for trial in ran}
 
 
-@pytest.mark.parametrize(
-    ("folders", "said"), [("cafe\u0301 tea", ""), ("image text", "take image, text for")]
-)
-def test_the_claims_accept_unusual_names_of_classes(folders, said, tmp_path, capsys):
-    assert " 2 classes" in write(tmp_path, folders).found().images
-    warned = capsys.readouterr().err
-    assert said in warned if said else not warned
+def test_the_claims_accept_decomposed_names_of_classes(tmp_path, capsys):
+    assert " 2 classes" in write(tmp_path, "cafe\u0301 tea").found().images
+    assert not capsys.readouterr().err
 
 
-def test_one_name_like_that_of_a_mask_refuses_no_folder(tmp_path, capsys):
-    asked = write(tmp_path, "a b c")
-    Image.new("RGB", (8, 8)).save(tmp_path / "a/0-0_gt.png")
-    assert asked.found().images.startswith("31 images")
-    assert "0-0_gt.png" in capsys.readouterr().err
+@pytest.mark.parametrize(("folders", "said"), [("a b", "0-0_gt.png"), ("image text", "take image, text for")])
+def test_the_claims_stop_at_a_doubt_until_the_rules_are_named(folders, said, tmp_path):
+    asked = write(tmp_path, folders)
+    Image.new("RGB", (8, 8)).save(tmp_path / folders.split()[0] / "0-0_gt.png")
+    with pytest.raises(UsageError, match=said):
+        asked.found()
+    assert asked.changed({"data": {"rules": 2}}).found().images.startswith("21 images")
+
+
+def test_a_table_that_was_begun_without_the_folders_splits_starts_anew(tmp_path, store):
+    asked = write(tmp_path / "photos", "a/train a/test b/train b/test")
+    own = TableImages.find(asked, store).scale
+    first = next(iter(Comparison.on(asked.found(guarded=False)).search().values()))
+    store.put(first.trial, Result({"validation": 0.5}), 1.0)
+    assert TableImages.find(asked, store).scale == own
 
 
 def test_the_claims_ignore_a_table_among_the_classes(tmp_path):

@@ -298,6 +298,11 @@ def _continued(
         fuller = store.fuller(chosen, experiment.at(version), seeds)
         if fuller is not chosen:
             chosen, difference = fuller, words
+    if difference == splits:
+        raise UsageError(
+            f"{experiment.id}: the stored trials have {splits}; use another --store, or continue them with "
+            f"--set data.rules={drawn.rules}"
+        )
     if difference:
         warn(
             f"{experiment.id}: continuing the stored trials, with {difference}; for today's protocol, use "
