@@ -58,6 +58,8 @@ MIGRATIONS = {
     "trials": "lab",
     "scales": "lab",
     "paths": "runs",
+    "series": "runs",
+    "tables": "labels/record",
 }
 
 LEVEL = {unit: level for level, row in enumerate(LAYERS) for unit in row}

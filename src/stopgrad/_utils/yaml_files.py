@@ -1,6 +1,5 @@
 """Read YAML as people write and save it, within limits, and refuse what YAML would misread silently."""
 
-import codecs
 import copy
 import re
 from functools import lru_cache
@@ -9,6 +8,7 @@ from typing import Any
 
 import yaml
 
+from stopgrad._utils.text_files import decode
 from stopgrad.errors import UsageError
 
 MOST_BYTES, MOST_VALUES, MOST_DEPTH = 2**18, 20_000, 32
@@ -48,7 +48,11 @@ def read_mapping(path: Path, called: str) -> dict[str, Any]:
         raise UsageError(f"{called}: {error.strerror}") from None
     if len(raw) > MOST_BYTES:
         raise UsageError(f"{called}: larger than {MOST_BYTES // 1024} KiB, so it is not a file of settings")
-    content = parse_yaml(_text(raw), f"{called}:")
+    try:
+        text, _ = decode(raw, refused=())
+    except UsageError:
+        raise UsageError(f"{called}: not YAML; save it as text in UTF-8") from None
+    content = parse_yaml(text, f"{called}:")
     if not isinstance(content, dict):
         raise UsageError(f"{called}: has no settings; write a mapping of names to values, as in name: value")
     return content
@@ -111,13 +115,3 @@ def _check_keys(keys: list[yaml.ScalarNode]) -> None:
             both = f"lines {lines[key.value]} and {line}"
             raise _Refused(problem=f"ambiguous, because {key.value!r} is set twice, in {both}; join them")
         lines[key.value] = line
-
-
-def _text(raw: bytes) -> str:
-    """Decode UTF-8, or what Windows programs write: UTF-16 or its Western code page."""
-    if raw.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        return raw.decode("utf-16", errors="replace")
-    try:
-        return raw.decode("utf-8-sig")
-    except UnicodeDecodeError:
-        return raw.decode("cp1252", errors="replace")

@@ -23,7 +23,7 @@ from stopgrad.data.sources.in_memory import has_given_labels
 from stopgrad.data.splits.splits_file import Kept, keep_splits
 from stopgrad.diagnostics.doctor import FEWEST_IMAGES
 from stopgrad.errors import UsageError
-from stopgrad.labels.in_memory.arrays import as_first_stored
+from stopgrad.migrations.series import as_first_stored
 from stopgrad.stored.run import RunFolder
 
 log = logging.getLogger(__name__)

@@ -13,6 +13,8 @@ from functools import lru_cache
 from pathlib import Path, PurePath, PurePosixPath, PureWindowsPath
 from typing import NamedTuple
 
+from stopgrad.migrations.links import entries
+
 Check = Callable[[Path], bool]
 _MARKED_BYTES, _MARKED_LINES, _MOST_CELLS = 2**18, 16, 64
 _OF_BYTES = "crc32:"
@@ -60,8 +62,8 @@ class Link(NamedTuple):
 
     @classmethod
     def read(cls, stored: Sequence[str]) -> "Link":
-        """Return a stored link. Release 0.4 wrote the first two entries, or only the absolute path."""
-        link = cls("", *stored) if len(stored) == 1 else cls(*stored)
+        """Return a stored link."""
+        link = cls(*entries(stored))
         if not all(isinstance(entry, str) for entry in link):
             raise TypeError(f"not a link: {stored}")
         is_of_windows = isinstance(pure(link.whole), PureWindowsPath)

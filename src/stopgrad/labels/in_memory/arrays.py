@@ -4,7 +4,6 @@ import hashlib
 import math
 import os
 from collections.abc import Iterable, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from numbers import Integral
 from pathlib import Path
@@ -311,26 +310,12 @@ def _text(cell: Cell) -> str:
 
 def stored_table(table: GivenTable) -> Path:
     """Write a table for a new run into the cache. Equal labels get the same file, so runs resume."""
-    path = tables_folder() / _file_name(text := table.text)
+    path = tables_folder() / stored_name(text := table.text)
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     write_text(path, text)
     return path
 
 
-def as_first_stored(table: str | None, first: str | None) -> str | None:
-    """Return ``table``, but as the file ``first`` if that is the same Series, stored without its name.
-
-    Release 0.4 stored every Series so, and the name may decide between classes and measurements.
-    """
-    if not table or not first or table == first or Path(table).parent != tables_folder():
-        return table
-    with suppress(OSError):
-        text = "file,label\n" + Path(table).read_text(encoding="utf-8").partition("\n")[2]
-        if _file_name(text) == Path(first).name:
-            write_text(path := tables_folder() / _file_name(text), text)
-            return str(path)
-    return table
-
-
-def _file_name(text: str) -> str:
+def stored_name(text: str) -> str:
+    """Return the name of the file that keeps a table of labels from Python."""
     return f"{hashlib.sha256(text.encode()).hexdigest()[:32]}.csv"

@@ -21,6 +21,7 @@ from stopgrad.labels.tables.sheet import is_new
 from stopgrad.labels.tables.spreadsheet import GivenTable
 from stopgrad.labels.tracking.history import History, Origin, folder_beside
 from stopgrad.labels.tracking.table import Said, Scope, Table, about_replaced
+from stopgrad.migrations.tables import adds_to_run, began_as_copy
 from stopgrad.runs.images import without_columns
 from stopgrad.stored.links import Link, pure
 
@@ -86,7 +87,7 @@ class Finder:
             return self.writable(self._base())
         table = self.table(last)
         said = table.read()
-        if said.history.origin.subfolders is None and last == self.places.default:  # older than origins
+        if adds_to_run(table, is_default=last == self.places.default):
             layers = self._base()
             layers.tables.append(table)
         else:
@@ -302,7 +303,7 @@ class Finder:
             if origin.adds_to and self._leads_to(origin.adds_to, hidden, table):
                 if origin.columns.get("label") == table.settings.label:
                     return self.table(path)
-            elif origin.subfolders is None and history.confirmed and _copies(self.table(path), table):
+            elif origin.subfolders is None and history.confirmed and began_as_copy(self.table(path), table):
                 return self.table(path)
         return None
 
@@ -324,11 +325,3 @@ def has_answers(table: Table) -> bool:
 def columns_of(table: Table) -> dict[str, Any]:
     """Return the settings that a table needs to be read in the same way again."""
     return table.settings.model_dump(include=set(COLUMNS), exclude_defaults=True)
-
-
-def _copies(page: Table, table: Table) -> bool:
-    """Whether a table of the page began as a copy of another's labels, as it did before origins."""
-    copied = {(row, line.label) for row, line in page.read().lines.items() if line.label and not line.asked}
-    lines = table.read().lines
-    is_given = not any(line.asked for line in lines.values())
-    return bool(copied) and is_given and copied <= {(row, line.label) for row, line in lines.items()}

@@ -1,4 +1,4 @@
-"""Read a table of text as spreadsheets save it. chardet finds its encoding, and CleverCSV its separator."""
+"""Read a table of text as spreadsheets save it. CleverCSV finds its separator."""
 
 import csv
 import io
@@ -11,6 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
 
+from stopgrad._utils.text_files import decode
 from stopgrad.data.files.storage import Place
 from stopgrad.errors import UsageError
 from stopgrad.labels.tools.label_studio import flattened
@@ -18,17 +19,6 @@ from stopgrad.labels.tools.label_studio import flattened
 Row = tuple[int, list[str]]
 """The number of a line, and its cells."""
 
-_ENCODINGS = (
-    "ascii", "utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32",
-    "cp1252", "mac_roman", "cp850", "cp1250", "cp1251", "cp1254", "cp1257", "cp932", "gb18030",
-)  # fmt: skip
-_USUAL = 0.002
-"""The head start of cp1252. chardet gives nearly no confidence to any code page for signs such as µ."""
-_DOUBTFUL = re.compile(
-    r"[^\0-\x7f\xa0°±²³µ½®–’€œÀ-ÿ]|[ðþýÐÞÝ]|Ã[\x80-\xbf]|[a-z][\xa0°±½®–€][a-z]|(?<![a-zA-Z])[’–][a-zA-Z]|\bæ[a-z]?\b"
-    r"|\b(?![àéåöØ]\b)[À-ÿœ]+\b"
-)
-"""Signs and words that are rare in Western names, but are what other alphabets look like in cp1252."""
 _SNIFFED = 5
 """Number of lines that show the separator. In more, commas in the labels would outweigh the headings."""
 CLASSES = "# classes of the data set: "
@@ -81,35 +71,8 @@ def read_text(path: Place) -> tuple[str, str | None]:
     Raises:
         UsageError: if the file cannot be read, is not text, or its letters are uncertain.
     """
-    content = read_bytes(path)
-    encoding = next(iter(_encodings_of(content)))
-    is_unicode = encoding.startswith(("ascii", "utf"))
-    if not is_unicode:  # file names and repeated labels would drown the few letters that tell the code page
-        cells = dict.fromkeys(cell for cell in re.split(rb"[,;\t\r\n]", content) if not cell.isascii())
-        scores = _encodings_of(b" ".join(cells) or content)
-        encoding = max(scores, key=lambda name: scores[name] + _USUAL * (name == "cp1252"))
-    text = content.decode(encoding, "replace")
-    is_western = not is_unicode and text == content.decode("cp1252", "replace") and not _DOUBTFUL.search(text)
-    if not (is_unicode or is_western) or text != content.decode(encoding, "ignore"):
-        raise UsageError(
-            f"its encoding is uncertain (perhaps {encoding}), so letters could be wrong; save it as UTF-8 "
-            "(in Excel: CSV UTF-8)"
-        )
-    return text.replace("\ufeff", "").replace("\0", "").rstrip("\x1a"), "cp1252" if is_western else None
-
-
-def _encodings_of(content: bytes) -> dict[str, float]:
-    """Return the confidence of each possible encoding, the highest first."""
-    if re.fullmatch(rb"[\t\n\r -~]+", content):  # as in most tables; chardet is slow to import
-        return {"ascii": 1.0}
-    import chardet
-
-    found = chardet.detect_all(
-        content, True, max_bytes=len(content) + 1, include_encodings=_ENCODINGS, compat_names=False
-    )
-    if found[0]["encoding"] is None:
-        raise UsageError("not a table of text; save it as CSV")
-    return {one["encoding"]: one["confidence"] for one in found if one["encoding"]}
+    text, guessed = decode(read_bytes(path))
+    return text.replace("\ufeff", "").replace("\0", "").rstrip("\x1a"), guessed
 
 
 def is_json(text: str) -> bool:
