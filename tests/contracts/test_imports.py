@@ -23,14 +23,14 @@ LAYERS = (
     ("_utils",),
     ("diagnostics",),
     ("stored",),
-    ("networks", "data", "labels"),
+    ("networks", "data"),
     ("methods", "exports", "lightning"),
     ("config",),
     ("starting_weights",),
     ("evaluation",),
     ("runs",),
     ("embedding", "report", "theory", "classifiers"),
-    ("labels/record",),
+    ("labels",),
     ("training", "adaptation", "postmortem"),
     ("jobs",),
     ("selftest", "server"),
@@ -46,8 +46,6 @@ NEVER = {
     ("training", "report"),
     *((unit, "training") for unit in ("adaptation", "embedding", "postmortem")),
 }
-# A data set has labels, and the readers of labels open its files. No two of their modules import each other.
-PARTNERS = {"data", "labels"}
 # A migration counts as a part of the unit whose files it converts. Only that of pickles is at the bottom.
 MIGRATIONS = {
     **dict.fromkeys(("checkpoints", "exports", "metrics", "settings"), "stored"),
@@ -59,18 +57,17 @@ MIGRATIONS = {
     "scales": "lab",
     "paths": "runs",
     "series": "runs",
-    "tables": "labels/record",
+    "tables": "labels",
 }
 
 LEVEL = {unit: level for level, row in enumerate(LAYERS) for unit in row}
 UNITS = {path.stem for path in PACKAGE.iterdir() if path.suffix == ".py" or (path / "__init__.py").exists()}
-UNITS.add("labels/record")
 
 
 def unit_of(name):
     if len(name) > 1 and name[0] == "migrations":
         return MIGRATIONS.get(name[1], "migrations")
-    return next((unit for unit in ("/".join(name[:2]), *name[:1]) if unit in UNITS), "__init__")
+    return name[0] if name and name[0] in UNITS else "__init__"
 
 
 def statements(node: ast.AST) -> Iterator[ast.AST]:
@@ -152,7 +149,6 @@ def test_imports_point_downward():
         f"{file} imports {other}"
         for file, unit, other in found
         if other != unit
-        and {unit, other} != PARTNERS
         and (
             LEVEL.get(other, 0) >= LEVEL[unit]
             or other not in ONLY.get(unit, {other})

@@ -11,8 +11,8 @@ import pytest
 from PIL import Image
 
 import stopgrad as sg
+from stopgrad.data.labels.tables.sheet import csv_text
 from stopgrad.data.sources import DataSettings, load_all
-from stopgrad.labels.tables.sheet import csv_text
 
 from ..adaptation.savings import batch_quickly, decode_once
 from ..prepared import load_run, write_run

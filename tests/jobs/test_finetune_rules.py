@@ -20,7 +20,7 @@ from stopgrad.data.sources import ArrayPart
 from stopgrad.data.views import Views
 from stopgrad.jobs.finetuning.window import best_window
 from stopgrad.jobs.finetuning.withheld import withheld, without
-from stopgrad.labels.record.known import KnownLabels
+from stopgrad.labels.known import KnownLabels
 from stopgrad.methods.self_training import SelfTraining
 from stopgrad.training.finetuning.comparison import Comparison
 from stopgrad.training.finetuning.curriculum import Curriculum

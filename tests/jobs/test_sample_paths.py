@@ -6,9 +6,9 @@ import numpy as np
 import pytest
 
 import stopgrad as sg
+from stopgrad.data.labels.samples import Study
 from stopgrad.data.settings import DataSettings
-from stopgrad.labels.record.record import Record
-from stopgrad.labels.samples import Study
+from stopgrad.labels.record import Record
 from tests.prepared import draw
 
 from .conftest import rows_of, write_rows

@@ -8,7 +8,7 @@ import stopgrad as sg
 from stopgrad.cli.classified import lines_of
 from stopgrad.data.sources import DataSettings
 from stopgrad.errors import UsageError
-from stopgrad.labels.record.record import Record
+from stopgrad.labels.record import Record
 
 from .conftest import adapt, kind, paint, write_rows
 

@@ -14,7 +14,7 @@ from PIL import Image
 import stopgrad as sg
 from stopgrad.adaptation.rule import Traits
 from stopgrad.data.sources import DataSettings
-from stopgrad.labels.record.record import Record
+from stopgrad.labels.record import Record
 
 from ..adaptation.savings import batch_quickly, decode_once, leave_out
 

@@ -21,7 +21,7 @@ from stopgrad.classifiers import choice
 from stopgrad.classifiers.labels import CHOSEN, RANDOM, RESERVED, Entry
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inputs import Inputs
-from stopgrad.labels.record.record import Record
+from stopgrad.labels.record import Record
 
 from .conftest import COUNT, EACH, coin, copy_by_zip, number_of, paint, read, table_of, write
 

@@ -106,7 +106,7 @@ def test_a_class_of_the_subfolders_is_one_in_any_table():
 def test_a_table_keeps_the_classes_that_an_earlier_release_has_read_in_it(data, monkeypatch, form):
     table, record = given(form, ["doubtful"] * 4), Path(".labels.csv.stopgrad/record.json")
     with monkeypatch.context() as earlier:
-        earlier.setattr("stopgrad.labels.interpreter._take_typed", lambda *_: None)
+        earlier.setattr("stopgrad.data.labels.interpreter._take_typed", lambda *_: None)
         opened(table).read()
     content = json.loads(record.read_text(encoding="utf-8"))
     content.pop("earlier_classes", None)
@@ -122,7 +122,7 @@ def test_a_table_keeps_the_classes_that_an_earlier_release_has_read_in_it(data, 
 def test_a_run_that_was_made_with_such_a_class_keeps_it(data, prepared, monkeypatch):
     table = given("table", ["unsure"] * 4)
     with monkeypatch.context() as earlier:
-        earlier.setattr("stopgrad.labels.interpreter._take_typed", lambda *_: None)
+        earlier.setattr("stopgrad.data.labels.interpreter._take_typed", lambda *_: None)
         prepared(data, "old", workers=0, labels=table)
     prepared(data, "new", workers=0, labels=table)
     classes = [{one["name"] for one in sg.classify(run, quiet=True)["classes"]} for run in ("old", "new")]

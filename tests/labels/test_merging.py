@@ -7,8 +7,8 @@ import numpy as np
 import pytest
 
 from stopgrad.classifiers.labels import CHOSEN, RANDOM, RESERVED, Entry
+from stopgrad.data.labels.tracking.table import Table
 from stopgrad.errors import UsageError
-from stopgrad.labels.tracking.table import Table
 
 from .conftest import labels_of, opened, read, write
 

@@ -3,9 +3,9 @@
 import pytest
 
 import stopgrad as sg
+from stopgrad.data.labels.label_kinds import check_repeats
 from stopgrad.data.sources import DataSettings, survey
 from stopgrad.errors import UsageError
-from stopgrad.labels.label_kinds import check_repeats
 
 from .conftest import COUNT, labels_of, opened, table_of
 

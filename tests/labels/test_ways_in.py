@@ -19,7 +19,7 @@ from stopgrad.data.sources.in_memory import as_data
 from stopgrad.errors import UsageError
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inputs import Inputs
-from stopgrad.labels.record.record import Record
+from stopgrad.labels.record import Record
 from stopgrad.runs.images import resumed_data
 
 from .cases import CASES, COUNT, KINDS, NAMES, PATIENTS, PIXELS, SHUFFLED, SPLITS

@@ -21,7 +21,7 @@ import stopgrad as sg
 from stopgrad.data.sources import DataSettings, load_all
 from stopgrad.data.sources.in_memory import as_data, labels_in_order
 from stopgrad.data.tiles.grid import tile_name
-from stopgrad.labels.record.record import Record
+from stopgrad.labels.record import Record
 
 from .cases import COUNT, FOLDERS, NAMES, PIXELS
 from .conftest import png

@@ -7,11 +7,11 @@ import pytest
 from PIL import Image
 
 from stopgrad.data.files.blobs import Texts
+from stopgrad.data.labels.tables.label_table import read_tables
+from stopgrad.data.labels.tables.sheet import Sheet, csv_text
+from stopgrad.data.labels.tables.spreadsheet import read_text, rows_of
 from stopgrad.data.sources import load_dataset, survey
 from stopgrad.errors import UsageError
-from stopgrad.labels.tables.label_table import read_tables
-from stopgrad.labels.tables.sheet import Sheet, csv_text
-from stopgrad.labels.tables.spreadsheet import read_text, rows_of
 
 from .trees import at, fill, read, write
 

@@ -9,11 +9,11 @@ import pytest
 from torch.utils.data import Subset
 from torchvision.datasets import ImageFolder
 
+from stopgrad.data.labels.tables.sheet import Sheet
+from stopgrad.data.labels.tools.ecotaxa import CATEGORY
 from stopgrad.data.sources import DataSettings, load_all
 from stopgrad.data.sources.in_memory import as_data
 from stopgrad.errors import UsageError
-from stopgrad.labels.tables.sheet import Sheet
-from stopgrad.labels.tools.ecotaxa import CATEGORY
 
 from .trees import at, read, write
 

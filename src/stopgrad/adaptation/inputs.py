@@ -35,10 +35,10 @@ from stopgrad.adaptation.static_passes import passes_on
 from stopgrad.config.adapt import AdaptSettings, Detail
 from stopgrad.config.auto import AMPLE, work_in
 from stopgrad.config.machine import describe_device, frozen_precision, speed
+from stopgrad.data.labels.batches import no_batches
 from stopgrad.data.sources import Dataset, load_dataset
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.passes import Passes, viewed, whole
-from stopgrad.labels.batches import no_batches
 from stopgrad.networks.adapted import NO_MARGINS, OUTPUT, Joined, Source, set_precision
 from stopgrad.networks.hub import locate
 from stopgrad.runs.fabric import Fabric

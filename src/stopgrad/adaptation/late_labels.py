@@ -17,9 +17,9 @@ from stopgrad.data.sources import AllImages, DataSettings
 from stopgrad.data.splits.holdout import TEST, TRAIN, VAL
 from stopgrad.data.splits.splits_file import Kept
 from stopgrad.errors import UsageError
-from stopgrad.labels.record.derived import pass_labels_on, tested_by
-from stopgrad.labels.record.known import KnownLabels
-from stopgrad.labels.record.record import Record
+from stopgrad.labels.derived import pass_labels_on, tested_by
+from stopgrad.labels.known import KnownLabels
+from stopgrad.labels.record import Record
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.runs.seen_labels import recognised, with_their_groups
 from stopgrad.stored.run import Run, RunFolder

@@ -22,11 +22,11 @@ from stopgrad.adaptation.labels import save_label_map
 from stopgrad.adaptation.late_labels import LateLabels
 from stopgrad.adaptation.readapt import adapt_without, wrong_guesses
 from stopgrad.data.finding.data_names import folder_of
+from stopgrad.data.labels.in_memory.arrays import LabelsLike
 from stopgrad.data.sources import Dataset, DataSettings, load_dataset
 from stopgrad.data.sources.in_memory import names_in_memory
 from stopgrad.errors import UsageError
-from stopgrad.labels.in_memory.arrays import LabelsLike
-from stopgrad.labels.record.record import Record
+from stopgrad.labels.record import Record
 from stopgrad.runs.copying import VECTORS, copy_between
 from stopgrad.runs.folder import run_logger
 from stopgrad.runs.images import log_read, store_splits

@@ -52,8 +52,8 @@ from stopgrad.classifiers.sample_shares import (
 )
 from stopgrad.classifiers.shift import Shift, lowered, measure_shift
 from stopgrad.classifiers.space import Space
+from stopgrad.data.labels.interpreter import meanings
 from stopgrad.errors import UsageError
-from stopgrad.labels.interpreter import meanings
 
 Floats = NDArray[np.float64]
 

@@ -28,9 +28,9 @@ if TYPE_CHECKING:
     from torch import nn
 
     from stopgrad.adaptation.request import Names
+    from stopgrad.data.labels.in_memory.arrays import LabelsLike
     from stopgrad.jobs.inputs import Data
     from stopgrad.label_page.api import LabelPage
-    from stopgrad.labels.in_memory.arrays import LabelsLike
     from stopgrad.server.access import Access
 
 HOST = "127.0.0.1"

@@ -7,10 +7,10 @@ from typing import Any
 
 from stopgrad._utils.order import natural
 from stopgrad.classifiers.sample_shares import SampleFigures
+from stopgrad.data.labels.samples import LEVELS, Study
 from stopgrad.data.usual_names import composed
 from stopgrad.jobs.images import EmbeddedImages
-from stopgrad.labels.record.known import KnownLabels
-from stopgrad.labels.samples import LEVELS, Study
+from stopgrad.labels.known import KnownLabels
 
 Counts = dict[str, dict[str, dict[str, int]]]
 """For example ``counts["subfolder"]["day1"]["platelet"]``."""

@@ -17,15 +17,15 @@ from stopgrad.classifiers.earlier import MOST, are_among, examples_in
 from stopgrad.classifiers.ridge import in_turns
 from stopgrad.classifiers.space import Space
 from stopgrad.data.files.storage import Place
+from stopgrad.data.labels.tracking.history import folder_beside
 from stopgrad.data.settings import NONE
 from stopgrad.embedding.on_demand import FolderVectors
 from stopgrad.errors import UsageError
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.model_files import FILE, SavedModel, encoder_digest
 from stopgrad.jobs.model_metadata import ModelMetadata, table_digest
-from stopgrad.labels.record.places import Places
-from stopgrad.labels.record.record import Record
-from stopgrad.labels.tracking.history import folder_beside
+from stopgrad.labels.places import Places
+from stopgrad.labels.record import Record
 
 
 def begin(

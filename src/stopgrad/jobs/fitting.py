@@ -20,7 +20,7 @@ from stopgrad.classifiers.model import Model
 from stopgrad.classifiers.regression import fit_assessed
 from stopgrad.data.usual_names import counted
 from stopgrad.jobs.images import EmbeddedImages
-from stopgrad.labels.record.known import KnownLabels
+from stopgrad.labels.known import KnownLabels
 from stopgrad.stored.run import Run
 
 UNFAMILIAR, DOUBTFUL, UNREADABLE, UNSURE = "unfamiliar", "doubtful label", "unreadable", "unsure"

@@ -22,9 +22,9 @@ from stopgrad.embedding.images import ImageSet
 from stopgrad.embedding.on_demand import FullVectors
 from stopgrad.errors import UsageError
 from stopgrad.jobs.inputs import Data, Inputs, data_changes, data_settings
-from stopgrad.labels.record.folder import Folder
-from stopgrad.labels.record.places import are_own, suffix_of
-from stopgrad.labels.record.record import Record
+from stopgrad.labels.folder import Folder
+from stopgrad.labels.places import are_own, suffix_of
+from stopgrad.labels.record import Record
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.stored.run import Run
 

@@ -17,13 +17,13 @@ from stopgrad.config import flags
 from stopgrad.config.parse import merge
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.finding.data_names import data_name, folder_of
+from stopgrad.data.labels.in_memory.arrays import LabelsLike
 from stopgrad.data.sources import DataSettings
 from stopgrad.data.sources.in_memory import ImagesLike, as_data, is_settings, labels_in_order
 from stopgrad.errors import UsageError, first_line
-from stopgrad.labels.in_memory.arrays import LabelsLike
-from stopgrad.labels.record.defaults import is_copy
-from stopgrad.labels.record.derived import with_present_labels
-from stopgrad.labels.record.record import Record
+from stopgrad.labels.defaults import is_copy
+from stopgrad.labels.derived import with_present_labels
+from stopgrad.labels.record import Record
 from stopgrad.networks._given import template_of
 from stopgrad.runs.images import run_data, with_changes
 from stopgrad.runs.loading import LoadedRun, load_run, tell_if_outdone

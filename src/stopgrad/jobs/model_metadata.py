@@ -14,9 +14,9 @@ from stopgrad.data.tiles.store import Tiles
 from stopgrad.errors import UsageError
 from stopgrad.jobs.channels import are_misplaced, bands_for, in_use, listed, stored_channels
 from stopgrad.jobs.images import ImageSource
-from stopgrad.labels.record.known import KnownLabels
-from stopgrad.labels.record.places import Places
-from stopgrad.labels.record.record import Record
+from stopgrad.labels.known import KnownLabels
+from stopgrad.labels.places import Places
+from stopgrad.labels.record import Record
 
 
 @dataclass(frozen=True)

@@ -6,12 +6,12 @@ from typing import Any
 from stopgrad._utils.paths import local_output
 from stopgrad._utils.progress import display, phase
 from stopgrad.adaptation import refit as refitting
+from stopgrad.data.labels.in_memory.arrays import LabelsLike
 from stopgrad.data.sources import (
     listed_once,
 )
 from stopgrad.jobs import new_runs
 from stopgrad.jobs.inputs import Data, Inputs, data_settings, job, with_objects
-from stopgrad.labels.in_memory.arrays import LabelsLike
 from stopgrad.report.notebook import Summary
 from stopgrad.stored.run import RunFolder
 

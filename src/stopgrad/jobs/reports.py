@@ -6,8 +6,8 @@ from pathlib import Path
 
 from stopgrad._utils.files import write_text
 from stopgrad._utils.progress import phase
+from stopgrad.data.labels.interpreter import same
 from stopgrad.errors import UsageError
-from stopgrad.labels.interpreter import same
 from stopgrad.stored.run import Run, RunFolder
 
 WHY = "Your labels name other classes than the subfolders. While this file exists, no report scores them.\n"

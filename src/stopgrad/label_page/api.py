@@ -21,6 +21,7 @@ from stopgrad.classifiers.choice import BEFORE_RANDOM
 from stopgrad.classifiers.labels import AUDITED, CONFIRMED
 from stopgrad.classifiers.sample_shares import counted_classes
 from stopgrad.data.finding.data_names import folder_of
+from stopgrad.data.labels.tracking.table import Conflict
 from stopgrad.data.thumbnails import pixels_at, thumbnail
 from stopgrad.data.tiles._surroundings import surroundings
 from stopgrad.errors import UsageError
@@ -38,7 +39,6 @@ from stopgrad.label_page.background import PAUSE, Background
 from stopgrad.label_page.browsing import Browsing
 from stopgrad.label_page.framed import framed
 from stopgrad.label_page.replies import GRID, described, reading, row_named
-from stopgrad.labels.tracking.table import Conflict
 from stopgrad.report.colours import colour_at
 
 RESULTS = {"out": "text/csv", "shares_table": "text/csv", "report": "text/html"}

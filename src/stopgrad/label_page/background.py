@@ -18,6 +18,7 @@ import torch
 from stopgrad._utils.locks import file_lock
 from stopgrad._utils.progress import note
 from stopgrad.classifiers.checking import has_enough
+from stopgrad.data.labels.in_memory.arrays import LabelsLike
 from stopgrad.errors import UsageError
 from stopgrad.jobs import earlier
 from stopgrad.jobs.classifying.classify import classify
@@ -42,9 +43,8 @@ from stopgrad.jobs.labelling.sampler import Question, SharesEstimate
 from stopgrad.jobs.tables import check_result
 from stopgrad.label_page.device_lock import DEVICE
 from stopgrad.label_page.process import Job, Step, reason_of
-from stopgrad.labels.in_memory.arrays import LabelsLike
-from stopgrad.labels.record.known import KnownLabels
-from stopgrad.labels.record.record import Record
+from stopgrad.labels.known import KnownLabels
+from stopgrad.labels.record import Record
 from stopgrad.runs.memory import trim_heap
 
 SECONDS = 5.0

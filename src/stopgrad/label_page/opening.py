@@ -8,6 +8,7 @@ from torch import nn
 
 from stopgrad._utils.paths import is_url
 from stopgrad._utils.progress import display
+from stopgrad.data.labels.in_memory.arrays import LabelsLike
 from stopgrad.data.settings import NONE
 from stopgrad.jobs import earlier
 from stopgrad.jobs.inputs import Data, Inputs, data_changes, job
@@ -15,7 +16,6 @@ from stopgrad.jobs.labelling._improvement import with_newest_run
 from stopgrad.jobs.labelling._new_run import new_run_for
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.label_page.api import LabelPage
-from stopgrad.labels.in_memory.arrays import LabelsLike
 from stopgrad.networks._given import unused_model
 
 

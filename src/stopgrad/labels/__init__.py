@@ -1,5 +1,1 @@
-"""Labels, groups and given splits, from wherever they come.
-
-``tables/``, ``tools/``, ``folders/``, ``shapes/`` and ``in_memory/`` read rows, and ``interpreter.py``
-decides what they mean. ``tracking/`` finds the image of each row. ``record/`` gives every command the result.
-"""
+"""The record of labels: one reader and one writer for the page and for every command."""

@@ -5,7 +5,7 @@ Its release wrote the network's summary first, built the new run beside it, and 
 
 import shutil
 
-from stopgrad.labels.record.places import Places
+from stopgrad.labels.places import Places
 from stopgrad.stored.run import Run, RunFolder
 
 

@@ -21,6 +21,7 @@ from stopgrad.data.files.storage import place_of
 from stopgrad.data.files.stores import Files
 from stopgrad.data.finding.data_names import folder_of, is_own
 from stopgrad.data.in_memory.store import InMemory
+from stopgrad.data.labels.tables.other_folders import may_be_copies
 from stopgrad.data.objects.store import Objects
 from stopgrad.data.sources import ArrayPart, Dataset, DataSettings, Part
 from stopgrad.data.sources.in_memory import PYTHON
@@ -30,7 +31,6 @@ from stopgrad.data.splits.splits_file import Kept
 from stopgrad.data.tiles.grid import file_of, parsed, parsed_object
 from stopgrad.data.usual_names import composed, counted
 from stopgrad.errors import UsageError
-from stopgrad.labels.tables.other_folders import may_be_copies
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.runs.whereabouts import (
     Whereabouts,

@@ -21,11 +21,11 @@ from stopgrad._utils.progress import warn
 from stopgrad.config.parse import read_yaml
 from stopgrad.config.schema import StoredSettings
 from stopgrad.data.finding.data_names import folder_of, moved_objects, path_of, with_path
+from stopgrad.data.labels.folders.folder_tables import named_table
 from stopgrad.data.settings import NONE
 from stopgrad.data.sources import DataSettings
 from stopgrad.data.splits.splits_file import Kept
 from stopgrad.errors import UsageError
-from stopgrad.labels.folders.folder_tables import named_table
 from stopgrad.migrations import paths as old_paths
 from stopgrad.stored.formats import KEY, PLACES
 from stopgrad.stored.links import Check, Link, Trace, is_there, native, pure, real

@@ -11,11 +11,11 @@ from stopgrad.data.decoding.formats.channel_files import joined_shape
 from stopgrad.data.decoding.formats.raster import Form
 from stopgrad.data.files.stores import Files
 from stopgrad.data.finding.folder_index import FolderIndex
+from stopgrad.data.labels.folders.folder_layout import Tree
 from stopgrad.data.settings import DataSettings
 from stopgrad.data.skipped import Skipped
 from stopgrad.data.usual_names import some
 from stopgrad.errors import UsageError
-from stopgrad.labels.folders.folder_layout import Tree
 
 _COLOURS = ("red", "green", "blue", "yellow", "nir")
 _NAMES = (

@@ -18,6 +18,15 @@ from stopgrad.data.files.stores import Store
 from stopgrad.data.finding._band_files import suggested_bands
 from stopgrad.data.finding.channel_sets import suggested_channels, with_joined_channels
 from stopgrad.data.finding.folder_index import FolderIndex, index_folder
+from stopgrad.data.labels.batches import layout_beside_batches
+from stopgrad.data.labels.folders.folder_labels import ImageFolders, with_labels
+from stopgrad.data.labels.folders.folder_layout import (
+    Folder,
+    mask_files,
+    mask_folders,
+    stated_layout,
+)
+from stopgrad.data.labels.folders.folder_tables import without_label_rasters
 from stopgrad.data.objects.finding import find_objects
 from stopgrad.data.objects.formats.masks import OF_CELLPOSE
 from stopgrad.data.objects.pairing import Sources, sources_in
@@ -28,15 +37,6 @@ from stopgrad.data.tiles.cutting import cut, suggested_tiles, with_large_scenes
 from stopgrad.data.tiles.store import Tiles
 from stopgrad.data.usual_names import composed, some
 from stopgrad.errors import UsageError
-from stopgrad.labels.batches import layout_beside_batches
-from stopgrad.labels.folders.folder_labels import ImageFolders, with_labels
-from stopgrad.labels.folders.folder_layout import (
-    Folder,
-    mask_files,
-    mask_folders,
-    stated_layout,
-)
-from stopgrad.labels.folders.folder_tables import without_label_rasters
 
 Images = dict[Folder, dict[str, int]]
 """For each folder, the row of each of its images by name."""

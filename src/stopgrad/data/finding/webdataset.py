@@ -44,11 +44,11 @@ from stopgrad.data.files.caches.file_checks import Checks, Ints, read_cache, wri
 from stopgrad.data.files.storage import Url, absolute, exact_stamp, open_file, place_of, resolved
 from stopgrad.data.files.stores import Store
 from stopgrad.data.finding.bucket_shards import find_bucket_shards
+from stopgrad.data.labels.interpreter import Rows, interpret
 from stopgrad.data.settings import DataSettings
 from stopgrad.data.skipped import Skipped
 from stopgrad.data.workers.sharing import shared_map
 from stopgrad.errors import FileForbidden, FileGone, ReadFailure, UsageError
-from stopgrad.labels.interpreter import Rows, interpret
 
 log = logging.getLogger(__name__)
 

@@ -28,8 +28,8 @@ from stopgrad.data.files.stores import Files, Store
 from stopgrad.data.in_memory import axes
 from stopgrad.data.in_memory.items import Items, is_a
 from stopgrad.data.in_memory.normalised import ADVICE, Normalisation, look_normalised, normalisation_of
+from stopgrad.data.labels.in_memory.arrays import label_of_item
 from stopgrad.errors import ReadFailure, UsageError, first_line
-from stopgrad.labels.in_memory.arrays import label_of_item
 
 TRIED = 16
 """So many images show the order of the axes, and whether a data set changes its images at random."""

@@ -11,12 +11,12 @@ from typing import NamedTuple
 from stopgrad._utils.paths import is_url
 from stopgrad.data.files.stores import Files
 from stopgrad.data.finding.folder_files import NO_INPUT
+from stopgrad.data.labels.folders.folder_layout import is_called_mask
+from stopgrad.data.labels.shapes.vector_files import is_vector_file
 from stopgrad.data.objects.formats import coco, geojson, masks, tables, voc, yolo
 from stopgrad.data.tiles.scan import paths_of
 from stopgrad.data.usual_names import composed, some
 from stopgrad.errors import UsageError
-from stopgrad.labels.folders.folder_layout import is_called_mask
-from stopgrad.labels.shapes.vector_files import is_vector_file
 
 FORMATS = (masks, geojson, voc, yolo, coco, tables)
 """If a folder has several kinds of files for its images, the first of these is read."""

@@ -6,11 +6,11 @@ from functools import cached_property
 
 from stopgrad.data.files.caches.file_checks import Ints
 from stopgrad.data.files.stores import Files
+from stopgrad.data.labels.tables.match_files import FileNames, names_of_images
 from stopgrad.data.objects.outlines import Geometry, Outlines
 from stopgrad.data.settings import DataSettings
 from stopgrad.data.tiles._ground import Ground, Points, outline
 from stopgrad.errors import UsageError
-from stopgrad.labels.tables.match_files import FileNames, names_of_images
 
 Classes = Mapping[tuple[int, str], tuple[str, float | None]]
 """The class and the confidence of each object, by its scene and the user's id."""

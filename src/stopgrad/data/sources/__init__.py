@@ -26,6 +26,7 @@ from stopgrad.data.finding.folder_index import has_images, kept_by_command, list
 from stopgrad.data.finding.huggingface import find_huggingface
 from stopgrad.data.finding.webdataset import find_webdataset
 from stopgrad.data.in_memory.samples import SampleStore
+from stopgrad.data.labels.label_kinds import check_repeats
 from stopgrad.data.parts import ArrayPart, FilePart, Part, SamplePart, hold_out
 from stopgrad.data.settings import NONE, DataSettings
 from stopgrad.data.skipped import Skipped
@@ -42,7 +43,6 @@ from stopgrad.data.standard.imagenet import ILSVRC, find_imagenet
 from stopgrad.data.standard.stl10 import load_stl10
 from stopgrad.data.standard.tiny_imagenet import load_tiny_imagenet
 from stopgrad.errors import UsageError, unknown
-from stopgrad.labels.label_kinds import check_repeats
 
 __all__ = [
     "DATASETS",

@@ -21,12 +21,9 @@ from stopgrad.data.in_memory.axes import checked
 from stopgrad.data.in_memory.items import columns_of, items_of
 from stopgrad.data.in_memory.samples import SampleStore
 from stopgrad.data.in_memory.store import InMemory, Listed
-from stopgrad.data.settings import NONE, DataSettings, Opened
-from stopgrad.data.usual_names import LABELS
-from stopgrad.errors import UsageError
-from stopgrad.labels.batches import batches_in_paths
-from stopgrad.labels.copies import with_copies
-from stopgrad.labels.in_memory.arrays import (
+from stopgrad.data.labels.batches import batches_in_paths
+from stopgrad.data.labels.copies import with_copies
+from stopgrad.data.labels.in_memory.arrays import (
     Cells,
     by_position,
     is_in_memory,
@@ -34,7 +31,10 @@ from stopgrad.labels.in_memory.arrays import (
     stored_table,
     table_for,
 )
-from stopgrad.labels.in_memory.given import GivenImages, table_about
+from stopgrad.data.labels.in_memory.given import GivenImages, table_about
+from stopgrad.data.settings import NONE, DataSettings, Opened
+from stopgrad.data.usual_names import LABELS
+from stopgrad.errors import UsageError
 
 PYTHON = "python"
 ImagesLike: TypeAlias = Any

@@ -8,11 +8,11 @@ import numpy as np
 from stopgrad.data.assemble import Found
 from stopgrad.data.decoding.formats.dicom import GROUP_TAGS, hashed
 from stopgrad.data.files.caches.file_checks import Ints
+from stopgrad.data.labels.folders.folder_layout import FEWEST_GROUPS
 from stopgrad.data.settings import DataSettings
 from stopgrad.data.splits.partition import PARTS, split_by_row
 from stopgrad.data.usual_names import counted
 from stopgrad.errors import UsageError
-from stopgrad.labels.folders.folder_layout import FEWEST_GROUPS
 
 _NAMES_LOOKED_AT = 200
 

@@ -8,12 +8,12 @@ import numpy as np
 from stopgrad._utils.progress import phase
 from stopgrad.classifiers.batches import Examples, batch_figures
 from stopgrad.classifiers.labels import Labels, lots_of
+from stopgrad.data.labels.batches import no_batches
 from stopgrad.embedding.on_demand import FolderVectors
 from stopgrad.jobs.fitting import Predictions
 from stopgrad.jobs.images import EmbeddedImages, ImageSource
-from stopgrad.labels.batches import no_batches
-from stopgrad.labels.record.folder import batches_of
-from stopgrad.labels.record.known import KnownLabels
+from stopgrad.labels.folder import batches_of
+from stopgrad.labels.known import KnownLabels
 from stopgrad.stored.run import Run
 
 IN_FULL = 300

@@ -12,7 +12,7 @@ from stopgrad.jobs.counts import samples_of
 from stopgrad.jobs.fitting import DOUBTFUL, FIGURES, UNFAMILIAR, UNREADABLE, UNSURE, Predictions, figure_notes
 from stopgrad.jobs.images import EmbeddedImages
 from stopgrad.jobs.model_metadata import ModelMetadata
-from stopgrad.labels.record.known import KnownLabels
+from stopgrad.labels.known import KnownLabels
 from stopgrad.report.colours import colours_of
 from stopgrad.stored.run import Run
 

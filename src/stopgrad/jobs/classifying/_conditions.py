@@ -13,8 +13,8 @@ from stopgrad._utils.order import natural
 from stopgrad._utils.percent import difference_text, in_percent
 from stopgrad.classifiers.conditions import FEWEST, Arm, difference
 from stopgrad.classifiers.sample_shares import SampleFigures, SampleShares
-from stopgrad.labels.samples import BATCH, CONDITIONS, GROUP, PERSONS, TIMES, level_columns
-from stopgrad.labels.tables.table_columns import heading
+from stopgrad.data.labels.samples import BATCH, CONDITIONS, GROUP, PERSONS, TIMES, level_columns
+from stopgrad.data.labels.tables.table_columns import heading
 
 MOST = 12
 """Largest number of conditions that are compared."""

@@ -10,6 +10,7 @@ from stopgrad._utils.shell import quote
 from stopgrad.data.decoding.decode import UnreadableImage
 from stopgrad.data.files.identity import image_stamp
 from stopgrad.data.finding.data_names import folder_of
+from stopgrad.data.labels.in_memory.arrays import is_in_memory
 from stopgrad.data.settings import NONE
 from stopgrad.data.usual_names import some
 from stopgrad.errors import UsageError
@@ -28,10 +29,9 @@ from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.model_files import FILE, SavedModel, encoder_digest
 from stopgrad.jobs.model_metadata import ModelMetadata, labels_digest, table_digest
 from stopgrad.jobs.reports import stop_scoring_subfolders
-from stopgrad.labels.in_memory.arrays import is_in_memory
-from stopgrad.labels.record.defaults import COLUMNS, OF_SHAPES
-from stopgrad.labels.record.known import KnownLabels
-from stopgrad.labels.record.record import Record
+from stopgrad.labels.defaults import COLUMNS, OF_SHAPES
+from stopgrad.labels.known import KnownLabels
+from stopgrad.labels.record import Record
 from stopgrad.stored.run import RunFolder
 
 

@@ -15,6 +15,8 @@ import numpy as np
 from stopgrad._utils.extras import require
 from stopgrad.classifiers.labels import Ints
 from stopgrad.data.files.storage import Place, resolved, whole_output
+from stopgrad.data.labels.shapes.class_rasters import CLASS_TAG
+from stopgrad.data.labels.shapes.vector_files import AS_WRITTEN, qupath_class
 from stopgrad.data.objects.store import Objects
 from stopgrad.data.sources import Part
 from stopgrad.data.tiles._ground import LONGITUDE_LATITUDE, SOFTWARE, Ground, with_gdal
@@ -24,8 +26,6 @@ from stopgrad.data.usual_names import some
 from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying.map_folder import MapFolder
 from stopgrad.jobs.tables import remove_result, replace_result
-from stopgrad.labels.shapes.class_rasters import CLASS_TAG
-from stopgrad.labels.shapes.vector_files import AS_WRITTEN, qupath_class
 from stopgrad.report.colours import colours_of
 
 GEOJSON = ".geojson"

@@ -15,7 +15,7 @@ from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying._classification import Classification
 from stopgrad.jobs.fitting import Predictions
 from stopgrad.jobs.images import EmbeddedImages
-from stopgrad.labels.record.known import KnownLabels
+from stopgrad.labels.known import KnownLabels
 from stopgrad.networks.hub import is_at_hand
 
 CONFUSED = 0.2

@@ -16,14 +16,14 @@ from stopgrad.data.files.identity import pixel_digest
 from stopgrad.data.files.receipts import Receipt
 from stopgrad.data.files.storage import file_digest
 from stopgrad.data.finding.data_names import folder_of
+from stopgrad.data.labels.tables.sheet import as_text
 from stopgrad.data.parts import Part
 from stopgrad.data.sources import DataSettings
 from stopgrad.errors import ReadFailure
 from stopgrad.jobs.classifying.map_folder import MapFolder
 from stopgrad.jobs.images import ImageSource
-from stopgrad.labels.record.places import suffix_of
-from stopgrad.labels.record.record import Record
-from stopgrad.labels.tables.sheet import as_text
+from stopgrad.labels.places import suffix_of
+from stopgrad.labels.record import Record
 from stopgrad.migrations.outputs import is_listed
 
 CLASSES = Path("classes.csv")

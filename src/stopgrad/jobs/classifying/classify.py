@@ -7,6 +7,7 @@ from torch import nn
 
 from stopgrad._utils.paths import local_input
 from stopgrad._utils.progress import display
+from stopgrad.data.labels.in_memory.arrays import LabelsLike
 from stopgrad.data.settings import NONE
 from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying._batches import compare_batches
@@ -16,7 +17,6 @@ from stopgrad.jobs.classifying._outputs import OutputFiles
 from stopgrad.jobs.classifying.classified import Classified
 from stopgrad.jobs.classifying.shares import Sums, add_shares
 from stopgrad.jobs.inputs import Data, Inputs, data_changes, job
-from stopgrad.labels.in_memory.arrays import LabelsLike
 
 
 @job()

@@ -28,7 +28,7 @@ from stopgrad.jobs.classifying._classification import Classification
 from stopgrad.jobs.classifying._conditions import comparisons
 from stopgrad.jobs.counts import ALL, Counts, Shares, count_parts
 from stopgrad.jobs.fitting import UNFAMILIAR, Predictions
-from stopgrad.labels.record.known import KnownLabels
+from stopgrad.labels.known import KnownLabels
 
 Sums = Mapping[str, str | Sequence[str]] | None
 

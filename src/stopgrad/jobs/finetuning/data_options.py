@@ -6,7 +6,7 @@ from typing import Any, TypeVar
 from stopgrad.data.settings import NONE
 from stopgrad.data.sources import DataSettings
 from stopgrad.errors import ReadFailure, UsageError
-from stopgrad.labels.record.defaults import COLUMNS, OF_SHAPES
+from stopgrad.labels.defaults import COLUMNS, OF_SHAPES
 
 Opened = TypeVar("Opened")
 Changes = Mapping[str, Any]

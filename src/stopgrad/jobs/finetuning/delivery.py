@@ -13,8 +13,8 @@ from typing import Any
 
 from stopgrad._utils.files import JsonObject, remove_leftovers, to_json, write_text
 from stopgrad.errors import UsageError
-from stopgrad.labels.record.places import Places
-from stopgrad.labels.record.sharing import back_up
+from stopgrad.labels.places import Places
+from stopgrad.labels.sharing import back_up
 from stopgrad.runs.copying import VECTORS, copy_between
 from stopgrad.runs.lineage import FILE as LINEAGE
 from stopgrad.runs.whereabouts import images_of, keep_images, links_for_copy

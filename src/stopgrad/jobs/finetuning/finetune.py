@@ -19,6 +19,7 @@ from stopgrad.config.finetune import for_window, settings_for
 from stopgrad.config.layers import section
 from stopgrad.config.parse import merge, read_yaml
 from stopgrad.config.schema import RunSettings, validate
+from stopgrad.data.labels.in_memory.arrays import LabelsLike
 from stopgrad.data.sources import DataSettings, listed_once
 from stopgrad.errors import UsageError
 from stopgrad.jobs import new_runs
@@ -35,9 +36,8 @@ from stopgrad.jobs.finetuning.folders import TrainingFolders, check_labels
 from stopgrad.jobs.finetuning.window import best_window
 from stopgrad.jobs.inputs import Data, Inputs, data_changes, job, with_objects
 from stopgrad.jobs.reports import stop_scoring_subfolders
-from stopgrad.labels.in_memory.arrays import LabelsLike
-from stopgrad.labels.record.known import KnownLabels
-from stopgrad.labels.record.record import Record
+from stopgrad.labels.known import KnownLabels
+from stopgrad.labels.record import Record
 from stopgrad.migrations.finetuning import take_up_delivery
 from stopgrad.networks._given import template_of
 from stopgrad.report.notebook import PlanSummary, Summary

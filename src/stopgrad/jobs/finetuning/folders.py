@@ -12,6 +12,8 @@ import numpy as np
 
 from stopgrad.adaptation.late_labels import LateLabels
 from stopgrad.classifiers.labels import RANDOM, Ints, Mask
+from stopgrad.data.labels.in_memory.arrays import LabelsLike
+from stopgrad.data.labels.interpreter import same
 from stopgrad.data.sources.in_memory import as_data, labels_in_order
 from stopgrad.data.usual_names import counted, some
 from stopgrad.errors import UsageError
@@ -19,12 +21,10 @@ from stopgrad.jobs.finetuning.data_options import for_first_folder, with_optiona
 from stopgrad.jobs.finetuning.withheld import withheld, without
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inputs import Data, Inputs, data_changes, data_settings
-from stopgrad.labels.in_memory.arrays import LabelsLike
-from stopgrad.labels.interpreter import same
-from stopgrad.labels.record.defaults import Defaults
-from stopgrad.labels.record.known import KnownLabels
-from stopgrad.labels.record.places import Places, are_own
-from stopgrad.labels.record.record import Record
+from stopgrad.labels.defaults import Defaults
+from stopgrad.labels.known import KnownLabels
+from stopgrad.labels.places import Places, are_own
+from stopgrad.labels.record import Record
 from stopgrad.runs.seen_labels import SeenLabels, seen_labels_of
 
 FEWEST_IMAGES = 32

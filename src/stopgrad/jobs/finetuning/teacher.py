@@ -32,7 +32,7 @@ from stopgrad.jobs.finetuning.delivery import spare_teacher
 from stopgrad.jobs.finetuning.folders import TrainingFolders
 from stopgrad.jobs.fitting import stretched_of
 from stopgrad.jobs.images import EmbeddedImages, ImageSource
-from stopgrad.labels.record.known import KnownLabels
+from stopgrad.labels.known import KnownLabels
 from stopgrad.stored.run import RunFolder
 
 FEWEST, MOST = 400, 3000

@@ -10,7 +10,7 @@ import numpy as np
 
 from stopgrad.classifiers.labels import RANDOM, Ints, Mask
 from stopgrad.classifiers.trust import FEWEST
-from stopgrad.labels.record.known import KnownLabels
+from stopgrad.labels.known import KnownLabels
 
 SHARE, MOST = 0.1, 500
 """Share of many labels that is set aside, and their largest number."""

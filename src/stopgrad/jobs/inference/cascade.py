@@ -29,7 +29,7 @@ from stopgrad.jobs.fitting import Predictions, applied, figures_of, from_fit, st
 from stopgrad.jobs.images import EmbeddedImages, ImageSource
 from stopgrad.jobs.inference.full import Inference
 from stopgrad.jobs.model_files import SavedModel
-from stopgrad.labels.record.known import KnownLabels
+from stopgrad.labels.known import KnownLabels
 
 LARGE = 2000
 """Number of images from which cheap vectors are used."""

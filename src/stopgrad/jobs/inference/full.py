@@ -9,7 +9,7 @@ from stopgrad.classifiers.neighbours import Index
 from stopgrad.jobs.fitting import Predictions, applied, fitted
 from stopgrad.jobs.images import EmbeddedImages, ImageSource
 from stopgrad.jobs.model_files import SavedModel
-from stopgrad.labels.record.known import KnownLabels
+from stopgrad.labels.known import KnownLabels
 
 
 class Inference:

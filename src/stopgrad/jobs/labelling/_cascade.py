@@ -11,7 +11,7 @@ from stopgrad.classifiers.space import Space
 from stopgrad.jobs.inference.cascade import paired_rows, suits_labels
 from stopgrad.jobs.labelling._pool import Pool
 from stopgrad.jobs.labelling._preview import Preview, Scored, can_fit, scored_by
-from stopgrad.labels.record.known import KnownLabels
+from stopgrad.labels.known import KnownLabels
 
 
 def preview_of(pool: Pool, known: KnownLabels) -> Preview:

@@ -7,12 +7,12 @@ from typing import Any, NamedTuple
 
 from stopgrad import jobs
 from stopgrad._utils.progress import note
+from stopgrad.data.labels.in_memory.arrays import LabelsLike
 from stopgrad.data.settings import NONE
 from stopgrad.jobs.classifying._own_tables import pass_tables_on
 from stopgrad.jobs.inputs import Inputs, data_settings
 from stopgrad.jobs.labelling._new_run import REQUEST
-from stopgrad.labels.in_memory.arrays import LabelsLike
-from stopgrad.labels.record.places import are_own
+from stopgrad.labels.places import are_own
 from stopgrad.report.finetuned import headline
 from stopgrad.runs.lineage import newest, record_successor
 

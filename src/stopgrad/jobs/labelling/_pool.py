@@ -27,7 +27,7 @@ from stopgrad.embedding.vector_store import RECORD
 from stopgrad.errors import UsageError
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inference.cascade import paired_rows, suits
-from stopgrad.labels.record.known import KnownLabels
+from stopgrad.labels.known import KnownLabels
 
 FIRST = 150
 """Number of images that labelling waits for."""

@@ -19,7 +19,7 @@ from stopgrad.classifiers.ridge import Solution, in_turns
 from stopgrad.classifiers.space import Space
 from stopgrad.classifiers.trust import ByGroups
 from stopgrad.jobs.labelling._pool import Pool
-from stopgrad.labels.record.known import KnownLabels
+from stopgrad.labels.known import KnownLabels
 
 WITNESSES = 500
 """Number of images without a label that help to find doubtful ones if the encoder has learned them."""

@@ -17,8 +17,8 @@ from stopgrad.classifiers.checking import AUDIT, CHECK, DONE, Checking, has_enou
 from stopgrad.classifiers.labels import Ints, Labels
 from stopgrad.classifiers.trust import ClassFigures
 from stopgrad.jobs.labelling.checks import Forecast, save_draws
-from stopgrad.labels.record.known import KnownLabels
-from stopgrad.labels.record.record import Record
+from stopgrad.labels.known import KnownLabels
+from stopgrad.labels.record import Record
 
 GOAL, LABELS, WAITING = "goal", "labels", "waiting"
 """The stages before those of `Checking`: no accuracy is named, the labels are too few, or a fit is due."""

@@ -10,8 +10,8 @@ from stopgrad.classifiers.labels import AUDITED, CHOSEN, Ints, Labels
 from stopgrad.errors import UsageError
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inference import inference_for
-from stopgrad.labels.record.known import KnownLabels
-from stopgrad.labels.record.record import Record
+from stopgrad.labels.known import KnownLabels
+from stopgrad.labels.record import Record
 
 
 @dataclass(frozen=True, eq=False)

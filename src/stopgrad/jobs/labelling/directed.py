@@ -11,7 +11,7 @@ from stopgrad.jobs.classifying.shares import estimated, names_of
 from stopgrad.jobs.counts import ALL, Shares, main_way, samples_of
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inference import inference_for
-from stopgrad.labels.record.record import Record
+from stopgrad.labels.record import Record
 
 
 def next_directed(

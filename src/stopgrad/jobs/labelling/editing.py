@@ -12,11 +12,11 @@ from threading import RLock
 from typing import Any
 
 from stopgrad.classifiers.labels import SKIPPED, Entry, Labels
+from stopgrad.data.labels.tracking.table import Conflict
 from stopgrad.data.usual_names import counted
 from stopgrad.errors import UsageError
 from stopgrad.jobs.labelling.labelling import Labelling
-from stopgrad.labels.record.known import KnownLabels
-from stopgrad.labels.tracking.table import Conflict
+from stopgrad.labels.known import KnownLabels
 
 WRITTEN = 1.0
 """Seconds after which an editor is taken to have finished saving the table."""

@@ -12,11 +12,11 @@ from stopgrad import jobs
 from stopgrad.adaptation.late_labels import LateLabels
 from stopgrad.adaptation.readapt import wrong_guesses
 from stopgrad.data.finding.data_names import folder_of
+from stopgrad.data.labels.in_memory.arrays import LabelsLike
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.labelling._improvement import Improvement, finetuned
 from stopgrad.jobs.labelling.figures import assess
 from stopgrad.jobs.labelling.labelling import Labelling
-from stopgrad.labels.in_memory.arrays import LabelsLike
 
 
 def improvement_of(work: Labelling) -> Improvement | None:

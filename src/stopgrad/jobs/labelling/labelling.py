@@ -12,6 +12,7 @@ from stopgrad.classifiers import trust
 from stopgrad.classifiers.sample import RandomSample
 from stopgrad.data.files.storage import in_bucket
 from stopgrad.data.finding.data_names import folder_of
+from stopgrad.data.labels.in_memory.arrays import LabelsLike
 from stopgrad.data.settings import NONE
 from stopgrad.data.skipped import Skipped
 from stopgrad.data.sources import listed_once
@@ -28,9 +29,8 @@ from stopgrad.jobs.labelling._watch import FolderWatch
 from stopgrad.jobs.labelling.checker import Checker
 from stopgrad.jobs.labelling.sampler import Sampler
 from stopgrad.jobs.reports import stop_scoring_subfolders
-from stopgrad.labels.in_memory.arrays import LabelsLike
-from stopgrad.labels.record.known import KnownLabels
-from stopgrad.labels.record.record import Record
+from stopgrad.labels.known import KnownLabels
+from stopgrad.labels.record import Record
 
 
 class Labelling:

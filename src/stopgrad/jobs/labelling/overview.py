@@ -15,8 +15,8 @@ from stopgrad.classifiers.neighbours import nearest
 from stopgrad.jobs.counts import main_way
 from stopgrad.jobs.labelling._pool import Pool
 from stopgrad.jobs.labelling._preview import can_fit
-from stopgrad.labels.record.known import KnownLabels
-from stopgrad.labels.record.record import Record
+from stopgrad.labels.known import KnownLabels
+from stopgrad.labels.record import Record
 
 AT_ONCE = 8192
 

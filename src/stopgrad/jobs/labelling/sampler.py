@@ -12,8 +12,8 @@ from stopgrad.classifiers.labels import DIRECTED
 from stopgrad.classifiers.sample_shares import SampleFigures
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.labelling.directed import next_directed
-from stopgrad.labels.record.known import KnownLabels
-from stopgrad.labels.record.record import Record
+from stopgrad.labels.known import KnownLabels
+from stopgrad.labels.record import Record
 
 AHEAD, ANSWERS = 200, 24
 """Number of images that an estimate draws, and of answers after which the next one is due."""

@@ -15,6 +15,8 @@ from stopgrad.classifiers.checking import AUDIT, TableFigures
 from stopgrad.classifiers.labels import AUDITED, CHOSEN, CONFIRMED, DIRECTED, RANDOM
 from stopgrad.classifiers.ridge import in_turns
 from stopgrad.data.files.storage import place_of
+from stopgrad.data.labels.in_memory.arrays import LabelsLike
+from stopgrad.data.labels.tables.sheet import Sheet
 from stopgrad.data.settings import NONE
 from stopgrad.errors import UsageError
 from stopgrad.jobs import earlier
@@ -29,9 +31,7 @@ from stopgrad.jobs.labelling.commands import described
 from stopgrad.jobs.labelling.directed import next_directed
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.jobs.tables import check_table
-from stopgrad.labels.in_memory.arrays import LabelsLike
-from stopgrad.labels.record.known import KnownLabels
-from stopgrad.labels.tables.sheet import Sheet
+from stopgrad.labels.known import KnownLabels
 
 CANDIDATES, SECONDS = 3, 15.0
 """Least number of images with a vector for each that is chosen, and the time in which more get one."""

@@ -8,11 +8,11 @@ from typing import Any
 
 import numpy as np
 
+from stopgrad.data.labels.tables.spreadsheet import read_text
 from stopgrad.data.objects.outlines import Geometry, Outlines, runs_in
 from stopgrad.data.objects.scenes import Classes, Scenes
 from stopgrad.data.usual_names import some
 from stopgrad.errors import UsageError
-from stopgrad.labels.tables.spreadsheet import read_text
 
 SUFFIXES = (".json",)
 _FORM = "COCO lists 'images' with their 'file_name', and 'annotations' with their 'image_id' and 'bbox'"

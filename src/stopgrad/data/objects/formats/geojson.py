@@ -7,13 +7,13 @@ from typing import Any
 
 import numpy as np
 
+from stopgrad.data.labels.shapes.vector_files import features_of, is_of_qupath, qupath_class
+from stopgrad.data.labels.tables.spreadsheet import read_text
+from stopgrad.data.labels.tools.qupath import DETECTIONS
 from stopgrad.data.objects.outlines import Geometry, Outlines
 from stopgrad.data.objects.scenes import Classes, Scenes
 from stopgrad.data.usual_names import some
 from stopgrad.errors import UsageError
-from stopgrad.labels.shapes.vector_files import features_of, is_of_qupath, qupath_class
-from stopgrad.labels.tables.spreadsheet import read_text
-from stopgrad.labels.tools.qupath import DETECTIONS
 
 SUFFIXES = (".geojson",)
 

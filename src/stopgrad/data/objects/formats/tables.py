@@ -10,17 +10,24 @@ from pathlib import Path
 import numpy as np
 
 from stopgrad._utils.extras import require
+from stopgrad.data.labels.shapes.overlay import in_pixels
+from stopgrad.data.labels.shapes.positions import (
+    MICRONS,
+    PIXELS,
+    Positions,
+    Shape,
+    find_positions,
+    read_shapes,
+)
+from stopgrad.data.labels.tables.spreadsheet import LOOKED_AT, Row, read_text, rows_of
+from stopgrad.data.labels.tables.table_columns import HEADINGS, OBJECT_IDS, heading
+from stopgrad.data.labels.tables.workbook import read_sheets
 from stopgrad.data.objects.formats.geojson import geometry_of
 from stopgrad.data.objects.outlines import Geometry, Outlines
 from stopgrad.data.objects.scenes import Scenes
 from stopgrad.data.tiles._ground import Ground
 from stopgrad.data.usual_names import some
 from stopgrad.errors import UsageError
-from stopgrad.labels.shapes.overlay import in_pixels
-from stopgrad.labels.shapes.positions import MICRONS, PIXELS, Positions, Shape, find_positions, read_shapes
-from stopgrad.labels.tables.spreadsheet import LOOKED_AT, Row, read_text, rows_of
-from stopgrad.labels.tables.table_columns import HEADINGS, OBJECT_IDS, heading
-from stopgrad.labels.tables.workbook import read_sheets
 
 SUFFIXES = (".csv", ".tsv", ".xlsx")
 _COLUMNS = "give x and y for points; add width and height for boxes, or give xmin, ymin, xmax and ymax"

@@ -4,10 +4,10 @@ from collections.abc import Sequence
 from pathlib import Path
 from xml.etree import ElementTree
 
+from stopgrad.data.labels.tables.spreadsheet import read_bytes
 from stopgrad.data.objects.outlines import Outlines
 from stopgrad.data.objects.scenes import Classes, Scenes
 from stopgrad.errors import UsageError
-from stopgrad.labels.tables.spreadsheet import read_bytes
 
 SUFFIXES = (".xml",)
 

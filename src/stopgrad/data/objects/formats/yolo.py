@@ -5,10 +5,10 @@ from pathlib import Path
 
 import numpy as np
 
+from stopgrad.data.labels.tables.spreadsheet import read_text
 from stopgrad.data.objects.outlines import Geometry, Outlines
 from stopgrad.data.objects.scenes import Classes, Scenes
 from stopgrad.errors import UsageError
-from stopgrad.labels.tables.spreadsheet import read_text
 
 SUFFIXES = (".txt",)
 
