@@ -118,7 +118,7 @@ def test_an_open_page_says_where_the_token_of_a_new_server_is(photos, tab, monke
     monkeypatch.setattr("stopgrad.server.connections.Account.holds", lambda *_: False)
     with sg.label("photos", weights="patches", browser=False, block=False, quiet=True) as server:
         tab.goto(server.link)
-        expect(tab.locator(".stage img")).not_to_have_js_property("naturalWidth", 0, timeout=LONG)
+        expect(tab.locator(".alone img")).not_to_have_js_property("naturalWidth", 0, timeout=LONG)
         tab.context.clear_cookies()
         expect(tab.get_by_role("alert").filter(has_text=REFUSAL).first).to_be_visible(timeout=60_000)
 
