@@ -191,7 +191,7 @@ def test_a_part_can_replace_one_of_a_named_method(tiny, monkeypatch):
     settings = tiny(**with_own_code({"method": "byol", "predictor": of_file, "terms": [spread]}))
     assert settings.target == tiny(method="byol").target
     assert list(map(str, settings.own_parts.values())) == [
-        "LogPredictor(gain=3, rho=0.3)",
+        "LogPredictor(gain=3.0, rho=0.3)",
         "spread(weight=1.0)",
     ]
     with pytest.raises(UsageError, match="terms: the method has no term sprad; it has spread"):

@@ -124,7 +124,7 @@ def _groups(path: str, model: type[BaseModel], kind: str = "", recipes: bool = T
         if not field.exclude
         and prefix + name not in ONLY_FOR_OLD_RUNS
         and (not kind or name != tag_field(model))
-        and field.default != OWN
+        and (name, field.default) != ("kind", OWN)
     }
     settings = tuple(_setting(f"{prefix}{name}", field, recipes) for name, field in fields.items())
     says = " ".join((model.__doc__ or "").partition("\n\n")[0].split())  # the first paragraph
