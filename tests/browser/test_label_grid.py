@@ -137,6 +137,20 @@ def test_typing_completes_a_name_and_creating_a_class_is_a_visible_act(start):
     assert table() == labels
 
 
+def test_a_near_spelling_offers_the_class_and_space_after_tab_takes_no_answer_back(start):
+    labels, page = give(), start("poor")
+    first, second = [one for one in tiles(page) if one not in labels][:2]
+    click(page, first)
+    page.keyboard.type("tumour\n")
+    expect(page.get_by_text("Did you mean “tumor”?")).to_be_visible()
+    press(page, "ArrowDown", "Enter")
+    click(page, second)
+    for key in ("2", "Tab", "Space"):
+        page.keyboard.press(key)
+    expect(page.get_by_label("Name of a class")).to_have_value("", timeout=100)
+    until(page, lambda: table().items() >= {first: "tumor", second: keys(page)["2"]}.items())
+
+
 @pytest.mark.parametrize("path", ["", "poor"])
 def test_a_name_that_begins_with_a_key_is_one_label(start, path):
     labels, page = give(), start(path)

@@ -142,6 +142,17 @@ def test_the_shares_follow_the_labels_and_their_images_have_no_suggestion(start)
     expect(page.locator(".shares tbody tr")).to_contain_text("all15016100")
 
 
+def test_no_click_of_the_results_is_lost_while_another_is_saved(start):
+    give(name=lambda name: "abcde"[int(name) % 5])
+    page = start("results")
+    expect(page.get_by_role("checkbox", name="b", exact=True)).to_be_visible()
+    page.locator(".shares :is([value=a], [value=b]), [aria-label=Files] button.main").evaluate_all(
+        "all => all.reverse().forEach((one) => one.click())"
+    )
+    expect(page.get_by_role("link", name="Download the report")).to_be_visible()
+    assert {row["class"] for row in rows(Path("classes-shares.csv")) if row["share"]} == set("cde")
+
+
 def test_the_shares_in_the_page_are_the_texts_of_the_terminal(start, stopgrad):
     give()
     start().close()

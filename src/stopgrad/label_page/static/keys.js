@@ -15,6 +15,7 @@ function nameOf({ key, ctrlKey, metaKey, shiftKey, altKey }) {
 function pressed(event, root, naming) {
   const kind = focusKind(), name = nameOf(event), isCharacter = name.length === 1;
   if (document.querySelector("dialog[open]") || event.isComposing || event.defaultPrevented) return;
+  if (name === "Tab") naming.notePressed(name); // the Space that follows selects an image, and continues no name
   if (name === "Escape") document.activeElement.blur();
   if (kind === "text" || (kind === "empty" && name !== "Enter" && !name.startsWith("Control+")) || (kind === "control" && name === "Enter")) return;
   if (isCharacter && naming.continues(name, event.timeStamp)) {

@@ -1,6 +1,6 @@
 // The one place where a class is named: a button with a key for each class, and a field that completes names and creates classes.
 import { make } from "../page.js";
-import { button, hint, link, named, number, redraw } from "./elements.js";
+import { button, hint, link, named, number, redraw, write } from "./elements.js";
 import { pageAddress, store } from "./store.js";
 
 const DIGITS = [..."1234567890"];
@@ -16,6 +16,12 @@ function keysOf() {
   return new Map(classes.map((name, at) => [name, DIGITS.includes(name) ? name : classes.includes(DIGITS[at]) ? "" : DIGITS[at] ?? ""]).filter(([name]) => name));
 }
 
+/** Whether two names differ in one letter that is missing, added, wrong or swapped. */
+function isNear(a, b) {
+  const shorter = (name) => [name, ...Array.from(name, (_, at) => name.slice(0, at) + name.slice(at + 1))];
+  return Math.min(a.length, b.length) > 3 && String(a.match(/\d+/g)) === String(b.match(/\d+/g)) && shorter(a).some((one) => shorter(b).includes(one));
+}
+
 /** Returns what a text may mean, the likeliest first. Each has a `label`, and `isNew` unless it is a class already. */
 function meaningsOf(text) {
   const typed = folded(text), keys = keysOf();
@@ -26,7 +32,9 @@ function meaningsOf(text) {
   ].map((fits) => store.classes.filter(fits));
   const found = [...new Set(ranks.flat())].map((label) => ({ label }));
   if (ranks[0].length || ranks[1].length) return found;
-  return [...found, UNSURE.includes(typed) ? { label: "" } : { label: text.trim(), isNew: true }];
+  // these come last, so that Enter never takes “type I” for “type II”
+  const near = store.classes.filter((name) => !ranks.flat().includes(name) && isNear(typed, folded(name))).map((label) => ({ label, isNear: true }));
+  return [...found, UNSURE.includes(typed) ? { label: "" } : { label: text.trim(), isNew: true }, ...near];
 }
 
 export class Naming {
@@ -126,8 +134,9 @@ export class Naming {
       "li", { id: `meaning-${at}`, role: "option", ariaSelected: at === place, className: one.isNew ? "new" : "", onclick: () => this.choose(one) },
       one.isNew ? `Create the class “${one.label}”` : one.label ? named(one.label) : "Unsure", ...(at === place ? [hint("Enter")] : []),
     )));
+    const near = meanings.find((one) => one.isNear), doubt = near && !meanings[place]?.isNear ? `Did you mean “${near.label}”? ` : "";
     const advice = !meanings.length ? "" : meanings[place]?.isNew ? "Press Enter to create it, or Esc." : place < 0 ? "No class has this name. Press Enter twice to create it." : "";
-    redraw(this.advice, advice, () => [advice]);
+    write(this.advice, advice && doubt + advice);
     redraw(this.list, [[...keys], store.state.colours], () => [...keys].map(([name, key]) => Object.assign(make(
       "div", {}, button(named(name), key, () => this.choose({ label: name })), link("", pageAddress("review", { name }), { title: `Show the images that you have labelled “${name}”` }),
     ), { name })));

@@ -83,7 +83,7 @@ export class Results {
     this.about = make("p");
     this.written = make("div", { role: "status", className: "written" });
     this.folders = make("input", { type: "checkbox" });
-    this.write = button("", "", () => store.change("classify", {}, undefined, { folders: this.folders.checked }));
+    this.write = button("", "", () => store.changeInTurn("classify", () => ({}), { folders: this.folders.checked }));
     this.command = make("pre");
     this.element = make(
       "div", { className: "results" },

@@ -43,7 +43,7 @@ export class Shares {
 
   constructor() {
     this.by = make("select", { onchange: () => store.keep("shares", { by: this.by.value || null }) || store.emit("change") });
-    this.counted = make("div", { className: "buttons", onchange: () => this.leaveOut() });
+    this.counted = make("div", { className: "buttons", onchange: ({ target }) => this.count(target.value, target.checked) });
     this.about = make("p", { className: "note", role: "status" });
     this.tables = make("div", { className: "tables" });
     const narrow = link("Narrow the intervals with random images", pageAddress("", { directed: true }));
@@ -52,8 +52,8 @@ export class Shares {
     new ResizeObserver(() => requestAnimationFrame(() => this.element.offsetParent && this.draw())).observe(this.tables);
   }
 
-  leaveOut() {
-    store.change("leave_out", { without: [...this.counted.querySelectorAll("input:not(:checked)")].map(({ value }) => value) });
+  count(name, isCounted) {
+    store.changeInTurn("leave_out", () => ({ without: [...store.state.without.filter((one) => one !== name), ...(isCounted ? [] : [name])] }));
   }
 
   async load() {

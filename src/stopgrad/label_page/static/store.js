@@ -123,6 +123,12 @@ class Store extends EventTarget {
     return Boolean(reply);
   }
 
+  /** Makes a change once the earlier ones are done. `content` returns what is sent then. */
+  async changeInTurn(path, content, query) {
+    while (this.isChanging) await this.settled();
+    return this.change(path, content(), undefined, query);
+  }
+
   /** Saves answers for images as they were shown. An answer has a `label` and `asked`, or what it `refuses`. */
   answer(pairs) {
     return this.change("labels", pairs.map(([{ id, stamp, label }, answer]) => ({ id, stamp, before: label, ...answer })));
