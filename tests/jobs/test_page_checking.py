@@ -215,7 +215,19 @@ def test_a_class_stays_left_out_through_restarts_and_new_names(page):
         while page.background._advance():
             pass
     assert list(found["samples"][""]["classes"]) == ["a", "b"]
+    assert sg.classify("run", quiet=True)["shares"]["all"] == found["samples"]
+    assert sg.classify("run", without="a", quiet=True)["without"] == ["a"]
     assert page.post("rename", json={"old": "empty", "new": "a"}).json()["state"]["without"] == []
+
+
+def test_the_command_knows_of_the_results_beside_its_table(page, stopgrad):
+    others = "--counts classes-shares.csv --report classes.html --folders classes-sorted"
+    go_on(page, "done")
+    printed = stopgrad("classify", "run", "--out", "classes.csv", *others.split())
+    assert "older results" not in printed.out + printed.err
+    assert "too few labels" not in printed.out
+    assert page.get("summary").json()["command"].endswith(others)
+    assert sg.classify("run", "classes.csv", quiet=True)["notes"][-1].endswith(f"run it with {others}")
 
 
 def test_a_class_to_find_is_kept_with_the_labels_and_stated_alike_everywhere(page, stopgrad):

@@ -141,6 +141,10 @@ def _facts(result: dict[str, Any]) -> dict[str, str]:
     facts = {"this table": about_table(result["this_table"])} if result["this_table"] else {}
     headline = result["headline"] and f"{result['headline']} on new images like these"
     facts["accuracy"] = ". ".join(filter(None, [headline, result["verdict"]]))
+    if not headline and result["this_table"] and result["this_table"]["audited"]:  # or it would contradict it
+        facts["on new images"] = facts.pop("accuracy").replace(
+            "There are too few labels to tell", "not measured"
+        )
     if apart := result["new_groups"]:
         facts["in new groups"] = (
             f"{apart['text']} {_baseline(apart)}, with each random image's group held out"

@@ -33,6 +33,8 @@ class Classification:
     """Whether a shift has cost the table confidence, or its intervals."""
     order: Sequence[str] = ()
     """The classes in the order of the page's keys, as far as it has given them any."""
+    left_out: Sequence[str] = ()
+    """The classes that the page leaves out of the shares."""
 
     @cached_property
     def colours(self) -> dict[str, str]:

@@ -107,8 +107,9 @@ def _from_record(
     order = record.top.read().history.ordered(known.labels.classes) if record.top else ()
     known = known.take(embedded.rows)
     return Classification(
-        embedded, predictions, metadata, file, notes, known, labels_name(record), order=order
-    )
+        embedded, predictions, metadata, file, notes, known, labels_name(record), order=order,
+        left_out=record.left_out() if record.top else (),
+    )  # fmt: skip
 
 
 def _has_usual_labels(source: ImageSource, record: Record) -> bool:

@@ -8,6 +8,8 @@ from pathlib import Path
 from stopgrad._utils.extras import require
 from stopgrad._utils.paths import local_output
 from stopgrad._utils.progress import phase
+from stopgrad._utils.shell import quote
+from stopgrad.data.files.receipts import Receipt
 from stopgrad.data.files.storage import Place, check_writable, place_of, resolved
 from stopgrad.data.objects.store import Objects
 from stopgrad.errors import UsageError
@@ -15,7 +17,7 @@ from stopgrad.jobs.classifying._classification import Classification
 from stopgrad.jobs.classifying._geo_files import check_layers, write_layers
 from stopgrad.jobs.classifying._object_files import check_objects, write_objects
 from stopgrad.jobs.classifying._onnx import export_onnx
-from stopgrad.jobs.classifying._own_tables import CLASSES, OwnTables
+from stopgrad.jobs.classifying._own_tables import CLASSES, OwnTables, files_beside, folders_beside
 from stopgrad.jobs.classifying._report import report_of
 from stopgrad.jobs.classifying._unfinished import mark_beside, marked
 from stopgrad.jobs.classifying.class_folders import ClassFolders
@@ -110,6 +112,21 @@ class OutputFiles:
         return marked(
             [mark_beside(one) for one in local if (is_set and one.exists()) or mark_beside(one).exists()]
         )
+
+    def left_behind(self) -> list[str]:
+        """Return a note on the results that the page has written with the table, and that are not renewed."""
+        if not isinstance(self.out, Path) or not self.out.match(f"{CLASSES.stem}*{CLASSES.suffix}"):
+            return []
+        old = {flag: one for flag, one in files_beside(self.out).items() if Receipt(one).origin() is not None}
+        if (folders := folders_beside(self.out)).was_written():
+            old["folders"] = folders.place
+        new = {
+            resolved(one) for one in (self.counts, self.report, self.folders and self.folders.place) if one
+        }
+        flags = " ".join(
+            f"--{flag} {quote(str(one))}" for flag, one in old.items() if resolved(one) not in new
+        )
+        return [f"older results lie beside {self.out.name}; to renew them, run it with {flags}"] * bool(flags)
 
     def write_tables(self, result: Classification) -> tuple[str | None, str | None]:
         """Write counts, table and maps. Return the place of the table, and the folder of the pictures."""

@@ -20,6 +20,7 @@ from stopgrad.data.labels.tables.sheet import as_text
 from stopgrad.data.parts import Part
 from stopgrad.data.sources import DataSettings
 from stopgrad.errors import ReadFailure
+from stopgrad.jobs.classifying.class_folders import ClassFolders
 from stopgrad.jobs.classifying.map_folder import MapFolder
 from stopgrad.jobs.images import ImageSource
 from stopgrad.labels.places import suffix_of
@@ -88,6 +89,17 @@ class OwnTables:
             if listed.endswith(name) and as_text(name) == listed:  # the quick test first
                 return pixel_digest(self.part, row).text.encode()
         return b""
+
+
+def files_beside(table: Path) -> dict[str, Path]:
+    """Return the files that the page writes with a table, by their arguments of `classify`."""
+    return {"counts": table.with_stem(f"{table.stem}-shares"), "report": table.with_suffix(".html")}
+
+
+def folders_beside(table: Path) -> ClassFolders:
+    """Return the class folders that the page writes with a table."""
+    numbered = (table.with_name(f"{table.stem}-sorted{number or ''}") for number in itertools.count())
+    return next(folders for place in numbered if (folders := ClassFolders(place, link=False)).is_free())
 
 
 def pass_tables_on(old: Path, new: Path) -> None:

@@ -15,7 +15,7 @@ from stopgrad.jobs.classifying._from_labels import from_classifier, from_labels,
 from stopgrad.jobs.classifying._guesses import flag_cut_off, note_wrong_guesses
 from stopgrad.jobs.classifying._outputs import OutputFiles
 from stopgrad.jobs.classifying.classified import Classified
-from stopgrad.jobs.classifying.shares import Sums, add_shares
+from stopgrad.jobs.classifying.shares import Sums, add_shares, names_of
 from stopgrad.jobs.inputs import Data, Inputs, data_changes, job
 
 
@@ -56,7 +56,8 @@ def classify(
         batch: the column, or the level of subfolders from 1 on, that names labs or plates to compare.
         align: adjust the saved classifier to shifted images, and save the result beside it. This assumes that
             all classes occur, in roughly the old shares. No labels are read.
-        without: classes, such as "empty", that the shares of the samples leave out.
+        without: classes, such as "empty", that the shares of the samples leave out; by default those that
+            the labelling page leaves out for these labels.
         report: an .html file for a report of the result, with pictures of the classes and the methods.
         folders: a new folder, in which each class gets a subfolder with copies of its images. A later call
             brings it up to date.
@@ -92,6 +93,7 @@ def classify(
         flag_cut_off(embedded, predictions)
         note_wrong_guesses(result)
         compare_batches(embedded, predictions, known, result.notes)
+        without = names_of(without) or result.left_out
         add_shares(result, without, sums, however_many=bool(counts or sums or outputs.report))
 
         if predictions.is_new:
@@ -101,6 +103,7 @@ def classify(
             table, maps = outputs.write_tables(result)
             written["report"] = outputs.write_report(result)
             exported = outputs.write_onnx(result)
+        result.notes += outputs.left_behind()
     return Classified(result.entries(table, exported, maps) | written, result.table)
 
 

@@ -1,6 +1,5 @@
 """What `label` tells the user about the images, and the commands that come next."""
 
-import itertools
 import json
 from collections.abc import Mapping
 from pathlib import Path
@@ -9,8 +8,7 @@ from typing import Any
 from stopgrad._utils.shell import quote
 from stopgrad.data.describe import crop_notes
 from stopgrad.data.finding.data_names import folder_of
-from stopgrad.jobs.classifying._own_tables import OwnTables, labels_name
-from stopgrad.jobs.classifying.class_folders import ClassFolders
+from stopgrad.jobs.classifying._own_tables import OwnTables, files_beside, folders_beside, labels_name
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.labelling.improving import next_run
 from stopgrad.jobs.labelling.labelling import Labelling
@@ -51,19 +49,13 @@ def beside(table: Path, has_folders: bool) -> dict[str, Any]:
 
     Class folders that were written beside it before are renewed too, or they would contradict it.
     """
-    numbered = (table.with_name(f"{table.stem}-sorted{number or ''}") for number in itertools.count())
-    folders = next(place for place in numbered if ClassFolders(place, link=False).is_free())
-    is_wanted = has_folders or ClassFolders(folders, link=False).was_written()
-    return _files_beside(table) | ({"folders": folders} if is_wanted else {})
-
-
-def _files_beside(table: Path) -> dict[str, Path]:
-    return {"counts": table.with_stem(f"{table.stem}-shares"), "report": table.with_suffix(".html")}
+    folders = folders_beside(table)
+    return files_beside(table) | ({"folders": folders.place} if has_folders or folders.was_written() else {})
 
 
 def classify_command(work: Labelling, out: Path) -> str:
     """Return the command that writes the results for these images and labels."""
-    flags = [*_files_beside(out).items(), *(("without", name) for name in work.record.left_out())]
+    flags = [*beside(out, False).items(), *(("without", name) for name in work.record.left_out())]
     command = _command(work, "classify", work.inputs.run, work.inputs.data, out)
     return " ".join([command, *(f"--{flag} {quote(str(value))}" for flag, value in flags)])
 
