@@ -9,12 +9,14 @@ from unittest import mock
 import numpy as np
 import pytest
 import tifffile
+import torch
 from fastapi import APIRouter
 from PIL import Image
 from starlette.testclient import TestClient
 
 import stopgrad as sg
 from stopgrad import cli
+from stopgrad.adaptation.labels import save_label_map
 from stopgrad.data.tiles.grid import parsed
 from stopgrad.errors import UsageError
 from stopgrad.explorer.app import create_app
@@ -22,7 +24,7 @@ from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.label_page.api import LabelPage
 from stopgrad.runs.lineage import newest
-from stopgrad.stored.run import Run
+from stopgrad.stored.run import Run, RunFolder
 
 from .conftest import KINDS, adapt, kind, paint, png, rows_of
 
@@ -165,7 +167,7 @@ def test_every_band_of_a_tiff_is_visible_and_searched_by(tmp_path, monkeypatch, 
     assert page.post("example", content=b"no picture").status_code == 422
 
 
-def test_the_button_solves_a_head_that_never_sees_the_random_sample(run, no_report):
+def test_the_buttons_run_is_scored_only_on_random_labels_that_it_has_not_learned(run, no_report):
     answer(page := open_page(run), 5)
     answer(page, 5, only_random=True)
     improved = improve(page)
@@ -175,10 +177,14 @@ def test_the_button_solves_a_head_that_never_sees_the_random_sample(run, no_repo
         (str(run), "20 of 20"),
         (summary["run"], "20 of 20"),
     ]
-    assert Run(Path(summary["run"])).labelled_ids == chosen
+    assert not Run(Path(summary["run"])).labelled_ids  # it has only tested its guesses
     assert sg.classify(summary["run"], "c.csv", labels=FILE)["accuracy"] == summary["accuracy"]
+    taught = sg.refit(run, FILE, "taught", quiet=True)["run"]
+    save_label_map(RunFolder(Path(taught)), torch.eye(sg.load_encoder(taught).width), chosen)
     FILE.write_bytes(FILE.read_bytes().replace(b"chosen", b"random"))
-    assert "the encoder has learned their labels: 20" in page.get("summary").json()["verdict"]
+    assert (
+        "the encoder has learned their labels: 20" in open_page(Path(taught)).get("summary").json()["verdict"]
+    )
 
 
 def table():
