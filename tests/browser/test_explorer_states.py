@@ -113,22 +113,22 @@ def test_an_error_of_the_theory_hides_the_old_picture_and_clears(page):
     expect(page.locator(".plot")).to_be_hidden()
     page.unroute("**/api/views/triplet?*")
     set_slider(page, "λ_d, what two views share", 0)  # below its lower end
-    expect(page.locator("figcaption")).to_contain_text("all starts collapse. λ_d = 0.01")
+    expect(page.locator("figcaption")).to_contain_text("all starts collapse. λd = 0.01")
     expect(page.locator(".wrong")).to_have_count(0)
     set_slider(page, "λ_d, what two views share", 1)
-    expect(page.locator("figcaption")).to_contain_text("each point with w = w_a is fixed")
+    expect(page.locator("figcaption")).to_contain_text("each point with w = wa is fixed")
     expect(page.locator(PLOT).first).to_be_visible()
 
 
 @pytest.mark.parametrize(("path", "words"), [
-    ("matrices?eta=2", "F has collapsed"),
+    ("matrices?eta=2", "Every mode collapses"),
     ("eigenvalues?eps=0.5", "λ₁ goes from 0.1 to 0.5, and λ₂ from 0.6 to 0.5"),
     ("eigenvalues?loss=cosine&variant=no-stop-gradient", "halvagal2023-nosg"),
     ("eigenvalues?loss=cosine&variant=no-predictor&t_end=1000", "λ₁ goes from 0.1 to 0.35"),
 ])  # fmt: skip
 def test_a_caption_says_what_the_picture_shows(path, words, page):
     page.goto(f"/dynamics/{path}")
-    expect(page.locator("figcaption")).to_contain_text(words)
+    expect(page.locator(".regime, figcaption").filter(has_text=words)).to_have_count(1)
 
 
 def test_a_slider_without_effect_is_disabled(page):

@@ -32,7 +32,8 @@ def test_few_labels_gain_nothing_from_a_head_that_has_seen_all(name, quick_probe
 )
 def test_a_folder_gets_the_raw_probe_unless_time_is_limited(given, raw, draw, tmp_path, monkeypatch):
     def plan(settings, _, again, module):
-        return SimpleNamespace(to_dict=lambda: {"raw": {one.evaluation.raw for one in (settings, again({}))}})
+        found = {"raw": {one.evaluation.raw for one in (settings, again({}))}, "says": []}
+        return SimpleNamespace(settings=settings, to_dict=lambda: found)
 
     for i in range(24):
         Image.fromarray(draw(16, 16, i)).save(tmp_path / f"{i}.png")

@@ -18,9 +18,9 @@ def steps(monkeypatch):
     """A list that grows with the solver's steps."""
     taken, advance = [], solver._advance
 
-    def counted(*arguments):
+    def counted(*arguments, **named):
         taken.append(None)
-        return advance(*arguments)
+        return advance(*arguments, **named)
 
     monkeypatch.setattr(solver, "_advance", counted)
     monkeypatch.setattr("stopgrad.theory.figures.mode.COARSE", 7)

@@ -126,7 +126,6 @@ def test_a_wrong_arm_or_time_is_one_line(words, said, reproduce, ran):
 def test_no_trial_starts_after_the_deadline(reproduce, ran, monkeypatch):
     clock = SimpleNamespace(monotonic=lambda: 100.0 * len(ran))
     monkeypatch.setattr("stopgrad.lab.ledger.runner.time", clock)
-    monkeypatch.setattr("stopgrad.cli.reproduce.time", clock)
     status, out, _ = reproduce("tian2021-integral", "--start-within=1m")
     assert (status, len(ran), "1 did not start" in out) == (0, 1, True)
     said = reproduce("tian2021-integral", "--start-within=1m", "--json").json

@@ -115,8 +115,9 @@ def pretrain(
     tile: Tile = None,
     objects: Objects = None,
     stages: Stages = None,
-    callback: Annotated[
-        list[str] | None, typer.Option(metavar="FILE.py:NAME", help="Your own callback. Can be repeated.")
+    callbacks: Annotated[
+        list[str] | None,
+        typer.Option("--callback", metavar="FILE.py:NAME", help="Your own callback. Can be repeated."),
     ] = None,
     logger: Annotated[
         list[str] | None, typer.Option(metavar="FILE.py:NAME", help="A logger of Lightning. Can be repeated.")
@@ -138,7 +139,7 @@ def pretrain(
             time=time,
             plan=plan,
             quiet=quiet,
-            callbacks=callback or None,
+            callbacks=callbacks or None,
             logger=logger,
             **changes,
         )
