@@ -30,7 +30,9 @@ def described(runs, store):
 
 
 @pytest.mark.parametrize(("path", "mode"), CASES, ids=lambda value: getattr(value, "value", value))
-def test_no_request_makes_the_server_fail(described, path, mode):
+def test_no_request_makes_the_server_fail(described, path, mode, monkeypatch):
+    monkeypatch.setattr("stopgrad.explorer.app.LONGEST", 3.0)  # it must give up before the client, after 10 s
+
     # most requests are pictures, computed by the server: few draws, and none to make a failure smaller
     @settings(
         max_examples=10, deadline=None, suppress_health_check=list(HealthCheck), phases=[Phase.generate]
