@@ -174,7 +174,7 @@ def next_steps(run: Run) -> list[Step]:
         vectors = (
             f"sg.embed({json.dumps(str(run.path), ensure_ascii=False)}, data=inputs, model=encoder).vectors"
         )
-        return [*changes, Step("Get the vectors of your inputs, in Python.", vectors)]
+        return [*changes, Step(f"In Python, {vectors} has the vectors of your inputs.")]
     hint = (
         "This run was given Python objects, which commands cannot find. In place of the commands below, call "
         f"the functions of the same names, such as sg.embed, with {' and '.join(needed)}."
