@@ -51,7 +51,10 @@ def state_kept() -> Iterator[None]:
 
 @contextmanager
 def generators_kept() -> Iterator[None]:
-    """Restore the global generators of torch on the CPU, of NumPy and of Python."""
+    """Restore the global generators of torch on the CPU, of NumPy and of Python.
+
+    NumPy's is the legacy one, because that is what users' transforms draw from.
+    """
     states = torch.get_rng_state(), np.random.get_state(), random.getstate()  # noqa: NPY002
     try:
         yield

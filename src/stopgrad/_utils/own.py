@@ -17,8 +17,6 @@ from pathlib import Path
 from types import FunctionType, MethodType, ModuleType
 from typing import Any, ClassVar, Literal, Self
 
-import numpy as np
-import torch
 from pydantic import (
     ConfigDict,
     Field,
@@ -30,7 +28,7 @@ from pydantic import (
 )
 from torch import nn
 
-from stopgrad._utils.caller import generators_kept
+from stopgrad._utils.caller import generators_kept, seed_generators
 from stopgrad._utils.devices import is_out_of_memory
 from stopgrad._utils.frozen import Frozen, refuse_subclasses
 from stopgrad._utils.own_names import OWN
@@ -232,8 +230,7 @@ def imported(reference: str, setting: str) -> Any:
         raise UsageError(f"{setting} {reference}: no such file")
     try:
         with generators_kept():  # what it draws, such as first weights, is the same in every command
-            torch.default_generator.manual_seed(0)
-            np.random.seed(0)  # noqa: NPY002
+            seed_generators(0)
             names = vars(_run(file.resolve()) if place.endswith(".py") else importlib.import_module(place))
     except Exception as error:
         raise UsageError(f"{setting} {reference}: failed{_where(error)}") from error
@@ -273,7 +270,7 @@ def _is_class(code: object) -> bool:
 
 
 def _arguments(code: Callable[..., Any]) -> list[inspect.Parameter]:
-    if isinstance(code, type) and code.__init__ is nn.Module.__init__:  # type: ignore[misc]
+    if isinstance(code, type) and inspect.getattr_static(code, "__init__") is nn.Module.__init__:
         return []
     try:
         return list(

@@ -4,7 +4,7 @@ Legend: B the joint batch of all processes, D width of the projection.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Any
+from typing import Any, cast
 
 import torch
 from torch import Tensor, nn
@@ -83,7 +83,7 @@ class OwnCode(nn.Module):
                 offered = {**offered, "indices": send(offered["indices"], offered["z"][0].device)}
             arguments = {name: joint(offered[name]) for name in self._after}
             with self.settings.blamed(), torch.no_grad():
-                self.code.after_step(**arguments)  # type: ignore[attr-defined]
+                cast(Any, self.code).after_step(**arguments)
 
     def _wrong(self, wanted: str, got: object) -> UsageError:
         found = f"the shape {tuple(got.shape)}" if isinstance(got, Tensor) else type(got).__name__
