@@ -10,7 +10,7 @@ INTRODUCTION = """Sort a folder of images into classes from a few labels, or tur
 \b
 From the folder photos to the class of every image:
   stopgrad label photos --labels labels.csv --out runs/first
-  stopgrad classify runs/first --out classes.csv --report result.html
+  stopgrad classify runs/first --out classes.csv --counts classes-shares.csv --report classes.html
 
 A run, such as runs/first, is a folder with an encoder for your images. Most commands take one.
 `stopgrad COMMAND --help` explains a command.
