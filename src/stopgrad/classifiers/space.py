@@ -39,10 +39,8 @@ LOCAL = 1.0
 
 def closeness(cosines: Tensor, locality: float = LOCAL) -> Tensor:
     """Return the Gaussian kernel of unit vectors without most of its constant part, or a more linear one."""
-    curved = cosines.exp() - 1
-    if locality != LOCAL:
-        curved = locality * curved + (1 - locality) * cosines
-    return curved.mul_(DIRECT).add_(CONSTANT)
+    curved = cosines.exp().mul_(DIRECT * locality).add_(CONSTANT - DIRECT * locality)
+    return curved if locality == LOCAL else curved.add_(cosines, alpha=DIRECT * (1 - locality))
 
 
 def strength(cosines: Tensor) -> Tensor:

@@ -62,7 +62,7 @@ class Preview:
 
 
 def predictions(pool: Pool, known: KnownLabels) -> tuple[Ints, NDArray[np.float32]]:
-    """Return the classes (N,), and by how much each leads."""
+    """Return the classes (N,) of the images without a label, and by how much each leads."""
     inside = known.take(pool.rows)
     labels = inside.labels
     space = space_for(pool.space, labels, ~inside.learned, inside.groups)
@@ -72,8 +72,9 @@ def predictions(pool: Pool, known: KnownLabels) -> tuple[Ints, NDArray[np.float3
 def _predicted_by(
     solution: Solution, space: Space, pool: Pool, known: KnownLabels
 ) -> tuple[Ints, NDArray[np.float32]]:
-    batches = torch.arange(len(pool.rows)).split(32_768)
-    scores = torch.cat([solution.scores(space, rows) for rows in batches])
+    scores = torch.zeros(len(pool.rows), solution.weights.shape[1])
+    for places in torch.from_numpy(~known.labels.known[pool.rows]).nonzero()[:, 0].split(32_768):
+        scores[places] = solution.scores(space, places)
     return _classes(scores.argmax(1).numpy(), pool.rows, known), _column(
         lead(scores).numpy(), pool.rows, known
     )
