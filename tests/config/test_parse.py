@@ -34,7 +34,7 @@ def test_what_would_be_misread_or_never_end_is_refused(text, says, tmp_path, sto
         assert says in ended.err.splitlines()[-1]
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "cp1252"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_files_are_read_as_they_are_saved_and_meant(encoding, tmp_path, monkeypatch):
     for name in ("HOME", "USERPROFILE"):
         monkeypatch.setenv(name, str(tmp_path))
@@ -47,6 +47,12 @@ def test_files_are_read_as_they_are_saved_and_meant(encoding, tmp_path, monkeypa
         "encoder": {"weights": "2026-01-31"},
     }
     assert assignment("data.dir=~/a") == {"data": {"dir": f"{tmp_path}/a"}}
+
+
+def test_the_letters_of_a_code_page_are_not_guessed(tmp_path):
+    (tmp_path / "a.yaml").write_bytes("data: {exclude: ağaç}".encode("cp1254"))
+    with pytest.raises(UsageError, match="save it as text in UTF-8"):
+        read_yaml(tmp_path / "a.yaml")
 
 
 @pytest.mark.parametrize("argument", ["data", "weights", "out", "config"])

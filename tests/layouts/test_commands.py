@@ -114,7 +114,7 @@ def any_tree(root, seed):
         rows.append(f"{name};{label or ''};{group}".replace("/", "\\"))
     write(root, *truth, f"{top}@eaDir/0.jpg")
     if by_table:
-        (root / "metadata.csv").write_text("\n".join(rows), encoding=random.choice(["utf-16", "cp1252"]))
+        (root / "metadata.csv").write_text("\n".join(rows), encoding=random.choice(["utf-16", "utf-8-sig"]))
     return truth
 
 

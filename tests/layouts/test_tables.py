@@ -1,6 +1,7 @@
 """Tables of labels, as people and spreadsheets write them."""
 
 import json
+import re
 import shutil
 
 import pytest
@@ -20,7 +21,7 @@ PLAIN = "file_name,label\n" + "".join(f"{name},{label}\n" for name, label in LAB
 BODY = PLAIN.partition("\n")[2]
 FORMS = {
     "plain": PLAIN,
-    **{code: PLAIN.encode(code) for code in ("utf-8-sig", "utf-16", "utf-16-be", "utf-32", "cp1252")},
+    **{code: PLAIN.encode(code) for code in ("utf-8-sig", "utf-16", "utf-16-be", "utf-32")},
     **{f"separator {one!r}": PLAIN.replace(",", one) for one in (";", "\t", "|", " , ")},
     **{f"line end {one!r}": PLAIN.replace("\n", one) for one in ("\r\n", "\r", "\n\n,\n", ",,\n")},
     "stated separator": "sep=;\n" + PLAIN.replace(",", ";"),
@@ -136,42 +137,46 @@ def test_numbers_in_other_columns_are_not_taken_for_files(content, tmp_path, tab
     assert read(tmp_path, labels=table(content))[0] == {"000.jpg": "1", "001.jpg": "0"}
 
 
-def text_with(classes, rows):
-    names = classes.split(",")
-    return "file;label\r\n" + "".join(f"img_{i:03}.jpg;{names[i % 3]}\r\n" for i in range(rows))
+WESTERN = ["Grün", "é", "µ", "5 µm", "Möwe", "forêt", "maçã", "blå"]
+WESTERN += ["dañado", "20°C", "a – b", "cm²", "cœur", "Crohn’s", "björk", "chêne", "ærfugl", "AÇÃO"]
+LIKE_OTHERS = ["naïve", "abîmé", "rivière"]  # alone, their bytes could as well be Latvian or Czech
+WORDS = {
+    "cp1252": [*WESTERN, *LIKE_OTHERS], "mac_roman": [*WESTERN, *LIKE_OTHERS],
+    "cp850": [*WESTERN, *LIKE_OTHERS, "niño", "saudável"],
+    "cp1254": ["ağaç", "sağlıklı", "yeşil"], "cp1257": ["pušis", "beržas", "upė", "bērzs", "ābols"],
+    "cp1250": ["kočka", "żółty"], "cp1251": ["да", "собака", "А"],
+    "cp932": ["猫", "良品"], "gbk": ["正常", "合格"], "cp949": ["고양이"],
+}  # fmt: skip
 
 
-@pytest.mark.parametrize("rows", [6, 100])
-@pytest.mark.parametrize("classes", [
-    "Grün,Gelb,Rot", "Möwe,Krähe,Amsel", "chêne,hêtre,érable", "maçã,limão,pêra",
-    "blå,grön,röd", "sano,dañado,pequeño", "20°C,37°C,4°C", "Crohn’s,colitis,normal", "ærfugl,måke,ørn",
-    "café,tea,water", "1 cm²,2 cm²,none", "low – mid,high,none", "città,campagna,mare", "cœur,foie,rein",
-])  # fmt: skip
-def test_western_tables_are_read(classes, rows, table):
-    text = text_with(classes, rows)
-    for encoding in ("utf-8", "utf-8-sig", "utf-16", "utf-16-le", "cp1252"):
-        assert read_text(table(text.encode(encoding))) == (text, encoding if encoding == "cp1252" else None)
-
-
-@pytest.mark.parametrize("rows", [6, 100])
-@pytest.mark.parametrize(("code_page", "classes"), [
-    ("mac_roman", "Grün,Gelb,Rot"), ("mac_roman", "forêt,rivière,prairie"), ("cp850", "Möwe,Krähe,Amsel"),
-    ("cp850", "sano,dañado,pequeño"), ("cp1250", "kočka,pes,kůň"), ("cp1250", "żółty,zielony,biały"),
-    ("cp1251", "собака,кошка,птица"), ("gbk", "正常,异常,合格"), ("cp949", "고양이,개,새"),
-])  # fmt: skip
-def test_other_code_pages_are_refused(code_page, classes, rows, table):
-    text = text_with(classes, rows)
-    assert read_text(table(text)) == (text, None)
-    with pytest.raises(UsageError, match=r"its encoding .*perhaps \S+.* save it as UTF-8"):
-        read_text(table(text.encode(code_page)))
+@pytest.mark.parametrize("code_page", WORDS)
+@pytest.mark.parametrize("rows", [2, 40])
+@pytest.mark.parametrize("old_run", [False, True])
+def test_no_garbled_class_passes(code_page, rows, old_run, table):
+    for word in (word for word in WORDS[code_page] if b"?" not in word.encode(code_page, "replace")):
+        text = "file;label\r\n" + "".join(f"img_{i:03}.jpg;{(word, 'x')[i % 2]}\r\n" for i in range(rows))
+        for unicode in ("utf-8", "utf-8-sig", "utf-16", "utf-16-le"):
+            assert read_text(table(text.encode(unicode)), old_run) == (text, None)
+        try:
+            found = read_text(table(text.encode(code_page)), old_run)[0]
+        except UsageError as error:
+            found = re.fullmatch(r"line 2: its encoding .* save it as UTF-8.*", str(error)) and "refused"
+        if not old_run:
+            assert found == "refused", word
+        else:
+            assert found in ([text] if code_page == "cp1252" and word in WESTERN else [text, "refused"]), word
 
 
 def test_a_letter_at_the_end_of_a_long_table_counts_and_mixed_encodings_are_refused(table):
     text = "id,label\n" + "a.png,x\n" * 30_000 + "b.png,Grün\n"
-    assert read_text(table(text))[0] == read_text(table(text.encode("cp1252")))[0] == text
+    assert read_text(table(text))[0] == read_text(table(text.encode("cp1252")), True)[0] == text
+    with pytest.raises(UsageError, match="line 30002: its encoding"):
+        read_text(table(text.encode("cp1252")))
     for first in ("utf-8", "utf-8-sig"):
-        with pytest.raises(UsageError, match="save it as UTF-8"):
-            read_text(table("id,label\na.png,Grün\n".encode(first) + "b.png,Grün\n".encode("cp1252")))
+        mixed = table("id,label\na.png,Grün\n".encode(first) + "b.png,Grün\n".encode("cp1252"))
+        for old_run in (False, True):
+            with pytest.raises(UsageError, match=r"line 3: .* save it as UTF-8"):
+                read_text(mixed, old_run)
 
 
 @pytest.mark.parametrize("separator", ",;\t")

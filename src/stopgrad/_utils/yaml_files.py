@@ -49,9 +49,9 @@ def read_mapping(path: Path, called: str) -> dict[str, Any]:
     if len(raw) > MOST_BYTES:
         raise UsageError(f"{called}: larger than {MOST_BYTES // 1024} KiB, so it is not a file of settings")
     try:
-        text, _ = decode(raw, refused=())
+        text = decode(raw)
     except UsageError:
-        raise UsageError(f"{called}: not YAML; save it as text in UTF-8") from None
+        raise UsageError(f"{called}: not YAML in UTF-8; save it as text in UTF-8") from None
     content = parse_yaml(text, f"{called}:")
     if not isinstance(content, dict):
         raise UsageError(f"{called}: has no settings; write a mapping of names to values, as in name: value")

@@ -30,9 +30,12 @@ ADDED_TO_ADAPT: dict[int, dict[str, Any]] = {4: {"rule": 1, "fit": "crop"}, 6: {
 ADDED_TO_TILED: dict[int, dict[str, Any]] = {
     5: {"data": {"most_nodata": 1, "most_glass": 1, "pixel_size": 0, "label_boxes": False}}
 }
-ADDED = {2: ADDED_IN_2, 3: ADDED_IN_3, 4: ADDED_IN_4}
+ADDED = {2: ADDED_IN_2, 3: ADDED_IN_3, 4: ADDED_IN_4, 7: {"data": {"guess_code_page": True}}}
 
-ONLY_FOR_OLD_RUNS = {"rule", "data.rules", "data.decoder", "drop_registers", "self_training.fast_decode"}
+ONLY_FOR_OLD_RUNS = {
+    "rule", "data.rules", "data.decoder", "data.guess_code_page", "drop_registers",
+    "self_training.fast_decode",
+}  # fmt: skip
 """The reference of the settings leaves these out, and `OLD_INTERPOLATION`."""
 
 # Versions 1 and 2 had no number. Unlike a file written by hand, theirs have all of these entries.

@@ -159,7 +159,7 @@ class _Reader:
             return self._add_layer(table, file, self.names.tiles, label)
         if (sheets := read_sheets(file)) is not None:
             return self._add_workbook(table, sheets)
-        text, guessed = read_text(file)
+        text, guessed = read_text(file, self.settings.guess_code_page)
         text, classes = without_classes(text)
         table.classes |= classes
         export = read_export(file.name, text, self.settings, self.names.knows)

@@ -15,6 +15,7 @@ from stopgrad._utils.text_files import decode
 from stopgrad.data.files.storage import Place
 from stopgrad.data.labels.tools.label_studio import flattened
 from stopgrad.errors import UsageError
+from stopgrad.migrations.code_pages import western_text
 
 Row = tuple[int, list[str]]
 """The number of a line, and its cells."""
@@ -65,13 +66,19 @@ def read_bytes(path: Place) -> bytes:
         raise UsageError(error.strerror or str(error)) from error
 
 
-def read_text(path: Place) -> tuple[str, str | None]:
-    """Return the text of a file, and its encoding if that had to be guessed.
+def read_text(path: Place, guess_code_page: bool = False) -> tuple[str, str | None]:
+    """Return the text of a file, and its encoding if that was guessed, as it is for runs of earlier releases.
 
     Raises:
         UsageError: if the file cannot be read, is not text, or its letters are uncertain.
     """
-    text, guessed = decode(read_bytes(path))
+    content = read_bytes(path)
+    try:
+        text, guessed = decode(content), None
+    except UsageError:
+        if not guess_code_page or (western := western_text(content)) is None:
+            raise
+        text, guessed = western, "cp1252"
     return text.replace("\ufeff", "").replace("\0", "").rstrip("\x1a"), guessed
 
 

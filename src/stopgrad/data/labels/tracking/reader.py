@@ -29,7 +29,7 @@ def read_by_content(
     hidden, kept = folder_beside(place), settings.opened.splits
     has_history = any(file.is_file() for file in files_in(hidden))
     splits = None if kept is None or settings.opened.exactly else kept.file
-    has_answers = settings.options.one_meaning and _has_answers(place)
+    has_answers = settings.options.one_meaning and _has_answers(place, settings)
     if not has_history and not has_answers and splits is None:
         return None
     run = RunFolder(hidden if splits is None else splits.parent)  # without a run, only the history counts
@@ -49,10 +49,11 @@ def earlier_classes(place: Place) -> set[str]:
     return History.read(folder_beside(place)).earlier_classes if isinstance(place, Path) else set()
 
 
-def _has_answers(place: Path) -> bool:
+def _has_answers(place: Path, settings: DataSettings) -> bool:
     """Whether a table has the column ``asked``, as the page and --suggest write it."""
     with suppress(UsageError):  # reading the table says what is wrong, with its name
-        return (sheet := Sheet.read(place)) is not None and "asked" in sheet.headings
+        sheet = Sheet.read(place, settings.guess_code_page)
+        return sheet is not None and "asked" in sheet.headings
     return False
 
 
