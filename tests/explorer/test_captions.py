@@ -12,6 +12,7 @@ from stopgrad.explorer.views import OFF, VIEWS, Slider
 from stopgrad.lab.figures import make_sketch
 from stopgrad.lab.papers.tian2021 import fig10
 from stopgrad.theory.basins import collapses
+from stopgrad.theory.continuing import strength_after
 from stopgrad.theory.figures.hyper_parameters import phases
 from stopgrad.theory.modes import Modes
 from stopgrad.theory.triplet import slopes
@@ -139,6 +140,7 @@ def test_one_mode(tau):
     for eta, sigma2, (p0, s0) in grid:
         values = {"eta": eta, "sigma2": sigma2, "p0": p0, "s0": s0, "fixed_tau": tau, "beta": 0.4}
         sketch, end = make_sketch("mode-plane", **values), Modes(**values).final(1000.0)
+        assert not re.search(r"\bk\b", caption(sketch)), values  # the page defines no k above the picture
         if "This start collapses" in caption(sketch):
             assert end.s < 1e-6, values
         else:
@@ -168,6 +170,15 @@ def test_pretrained_weights():
         stated = numbers(sketch, r"from # to #, #, #\. A new .* to #, #, #\.")
         assert stated == pytest.approx([strength, *old[:, 1], *new[:, -1]], rel=0.05, abs=1e-30)
         assert sketch.layout["yaxis"]["range"][1] >= max(old.max(), new.max())
+
+
+@pytest.mark.parametrize("changes", [{}, {"alpha_p": 100}, {"eta": 2}, {"beta": 10}])
+def test_pretrained_weights_agree_with_an_exact_solution(changes):
+    values = {"alpha_p": 1, "eta": 0.02, "beta": 0.01} | changes
+    sketch = make_sketch("continuing", t_end=20, points=3, **values)
+    exact = strength_after(20, [[1], [0.1]], np.linspace(0.01, 1, 3), **values)
+    shown = lines(sketch, f"target follows, β = {values['beta']:g}")
+    np.testing.assert_allclose(shown, exact, atol=1e-6)
 
 
 @pytest.mark.parametrize("tau", [0, 0.5, 1.5, pytest.param(None, marks=ci)])
@@ -223,6 +234,7 @@ def test_centre_and_residual(centring, decorrelation, said):
     (m_o,), (m_r,) = lines(sketch, "centre m<sub>o</sub>"), lines(sketch, "residual m<sub>r</sub>")
     np.testing.assert_allclose(m_o**2 + m_r**2, 1)
     assert caption(sketch).startswith(f"The vectors {said}")
+    assert np.abs(np.diff(m_o, 2))[50:].max() < 0.002  # no image whose projection nears 0 shakes the curve
     assert numbers(sketch, "from # to #") == pytest.approx(m_o[[0, -1]], abs=0.006)
 
 

@@ -20,6 +20,7 @@ from stopgrad.adaptation.plan import most_kept
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.passes import drawn
 from stopgrad.methods.predictors.fixed_point import PairMoments
+from stopgrad.migrations.moments import Begun, divide_moments
 from stopgrad.runs.processes import of_all, on_first, to_first
 from stopgrad.runs.signals import interruptible, noted_signals, obey
 
@@ -52,9 +53,9 @@ def streamed(
         The moments, and blocks of the images after the sample: reduced features and columns ``published``.
     """
     cache, stream = features.cache, Stream(features, sample, strength, published)
-    result = cache.read("moments")
-    if result is None or "kept" not in result:
-        stream.resume(result)
+    result, begun = divide_moments(cache.read("moments"))
+    if result is None:
+        stream.resume(begun)
         stream.run()
         cache.write("moments", result := on_first(cache.fabric, stream.result))
     moments = PairMoments(sample.features.shape[2])
@@ -85,11 +86,11 @@ class Stream:
         self._unsaved: dict[str, tuple[Tensor, Tensor]] = {}
         self._block_seconds = 0.0
 
-    def resume(self, earlier: dict[str, Any] | None) -> None:
-        """Take over what is saved. Release 0.3 saved the ``earlier`` moments of the first blocks."""
-        if earlier is not None:
-            self._pairing.moments.load_state_dict(earlier["moments"])
-            self._done[: earlier["done"]] = True
+    def resume(self, begun: Begun | None) -> None:
+        """Take over the saved sums, and moments that were ``begun`` without them."""
+        if begun is not None:
+            self._pairing.moments.load_state_dict(begun.moments)
+            self._done[: begun.blocks] = True
         if (saved := self._cache.read("sums")) is not None:
             self._done = saved["done"].clone()
             if self._fabric.is_global_zero:

@@ -60,6 +60,7 @@ def strength_after(
     l_s: Any = 1.0,
     alpha_p: Any = 1.0,
     eta: Any,
+    atol: float | None = None,
 ) -> Tensor:
     """Return |w| at time t for features with initial weights w, by solving their equations.
 
@@ -71,6 +72,7 @@ def strength_after(
         beta: rate at which the target follows the network; 0 keeps it fixed. None: the network is its own
             target.
         w_p: the predictor's initial weight.
+        atol: an error of a step that does not matter. With it, a few features are solved much faster.
 
     Examples:
         >>> round(float(strength_after(500.0, w=1.0, l_d=0.5, eta=0.01)), 2)
@@ -78,7 +80,8 @@ def strength_after(
     """
     target = {} if beta is None else {"w_a0": w, "beta": beta}
     modes, pace = WeightTriplet(w_p, w, l_d=l_d, l_s=l_s, alpha_p=alpha_p, eta=eta, **target).as_isotropic()
-    return modes.final(reals("t", t, NONNEGATIVE) * pace).s.sqrt()
+    end = reals("t", t, NONNEGATIVE) * pace
+    return (modes.final(end) if atol is None else modes.final(end, atol=atol, stiff=True)).s.sqrt()
 
 
 def _checked(**values: Any) -> list[Tensor]:

@@ -121,6 +121,7 @@ class Modes:
         rtol: float = 1e-8,
         atol: float = solver.ATOL,
         lowest_k: bool = False,
+        stiff: bool = False,
         compiled: bool | None = None,
         progress: Callable[[int], None] | None = None,
     ) -> "Final":
@@ -129,6 +130,7 @@ class Modes:
         Args:
             t_end: end time, >= 0; broadcast with the modes.
             lowest_k: also find the smallest k(t) over [0, t_end]; this takes longer.
+            stiff: use :func:`stopgrad.theory.solver.solve_stiff`, unless ``lowest_k`` is asked for.
             rtol, atol, compiled: see :func:`stopgrad.theory.solver.solve`.
             progress: called with the number of modes finished since its last call.
 
@@ -137,10 +139,13 @@ class Modes:
         """
         end = together(t_end=reals("t_end", t_end).to(self.p0.device), p0=self.p0)["t_end"]
         y, parameters = replace(self, p0=self.p0.expand(end.shape)).state
-        solution = solver.solve(
-            self.rates, y, parameters, *_flat((end,)),
-            rtol=rtol, atol=atol, watch=_k if lowest_k else None, compiled=compiled, progress=progress,
-        )  # fmt: skip
+        if stiff and not lowest_k:
+            solution = solver.solve_stiff(self.rates, y, parameters, *_flat((end,)), rtol=rtol, atol=atol)
+        else:
+            solution = solver.solve(
+                self.rates, y, parameters, *_flat((end,)),
+                rtol=rtol, atol=atol, watch=_k if lowest_k else None, compiled=compiled, progress=progress,
+            )  # fmt: skip
         p, s, tau = (value.reshape(end.shape) for value in observe(solution.t, solution.y, parameters))
         lowest = None if solution.lowest is None else solution.lowest.reshape(end.shape)
         return Final(p, s, tau, lowest)

@@ -3,8 +3,8 @@
 `solve` gives each problem its own step size. The method is the embedded Runge-Kutta method of order 8 by
 Dormand and Prince (Hairer, Norsett and Wanner, Solving Ordinary Differential Equations I, section II.10),
 with the coefficients, error estimate and step control of `scipy.integrate.DOP853`. A problem leaves the
-batch when it reaches its end time or when ``stop`` marks it as finished. All solvers can be cancelled, see
-:func:`cancel_when`.
+batch when it reaches its end time or when ``stop`` marks it as finished. `solve_stiff` is faster for a small
+batch whose rates differ widely. All solvers can be cancelled, see :func:`cancel_when`.
 
 Shapes: B problems; a state is a tuple of tensors of shape (B,), one for each unknown.
 """
@@ -20,7 +20,7 @@ from typing import Any
 
 import numpy as np
 import torch
-from scipy.integrate import DOP853, solve_ivp
+from scipy.integrate import DOP853, odeint, solve_ivp
 from torch import Tensor
 
 from stopgrad.errors import UsageError
@@ -162,6 +162,25 @@ def solve(
         if watch is None
         else torch.cat([part.lowest for part in parts if part.lowest is not None]),
     )
+
+
+def solve_stiff(
+    rates: Rates, y0: State, parameters: State, t_end: Tensor, *, rtol: float, atol: float
+) -> Solution:
+    """Solve a small batch as one system with a banded Jacobian, by LSODA. The arguments are those of `solve`.
+
+    An explicit method needs short steps as long as any rate is high, even where the solution rests. LSODA
+    changes to an implicit one there. All problems share its steps, in time as a share of their ``t_end``.
+    """
+    end, given, unknowns = t_end.cpu().numpy(), [value.cpu().numpy() for value in parameters], len(y0)
+
+    def slopes(y: np.ndarray, share: float) -> np.ndarray:
+        check_cancelled()
+        return (end * np.array(rates(share * end, y.reshape(-1, unknowns).T, given, np))).T.ravel()
+
+    start, band = torch.stack(y0, dim=1).cpu().numpy().ravel(), unknowns - 1
+    found = odeint(slopes, start, (0, 1), ml=band, mu=band, rtol=rtol, atol=atol, mxstep=MAX_STEPS)[-1]
+    return Solution(t_end, torch.from_numpy(found).to(t_end).view(-1, unknowns).unbind(1), None)
 
 
 class Numbers:

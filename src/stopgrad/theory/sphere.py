@@ -34,11 +34,15 @@ def noisy_views(shared: tuple[float, ...], sigma2: float, count: int, seed: int)
 
 
 def descend(
-    x: np.ndarray, W: np.ndarray, W_p: np.ndarray | None, pull: Pull, steps: int, lr: float, tau: float = 0.0
-) -> Descent:
+    x: np.ndarray, W: np.ndarray, W_p: np.ndarray | None, pull: Pull, steps: int, lr: float, tau: float = 0.0,
+    shortest: float = 0.0,
+) -> Descent:  # fmt: skip
     """Train the network from W (D, n) and W_p (D, D), or without a predictor, on the views x (2, N, n).
 
     ``tau`` is the momentum of the target. With 0, the target is the network itself, without gradient.
+
+    The gradient of a unit vector has no bound where its prediction is near 0, so one such image can shake the
+    network. A prediction counts there as at least ``shortest`` times as long as the mean one.
     """
     target, course = W, []
     rows = x.reshape(-1, x.shape[-1])
@@ -49,6 +53,7 @@ def descend(
         found = np.stack([z / _length(z), p / length, (t := rows @ target.T) / _length(t)])
         course.append(found := found.reshape(3, *x.shape[:2], -1))
         down, along = pull(found[1], found[2]).reshape(p.shape), found[1].reshape(p.shape)
+        length = length.clip(min=shortest * length.mean())
         down = (down - along * np.einsum("ij,ij->i", down, along)[:, None]) * (lr / x.shape[1] / length)
         if W_p is not None:
             down, W_p = down @ W_p, W_p + down.T @ z

@@ -1,5 +1,7 @@
 """How the features of pretrained weights change when training continues."""
 
+from functools import partial
+
 import numpy as np
 
 from stopgrad.theory.continuing import strength_after
@@ -8,6 +10,8 @@ from stopgrad.theory.figures import style
 
 ABSENT = 0.1
 """Initial strength of a feature that the pretrained weights hardly have."""
+FADED = 1e-6
+"""A smaller strength is shown as 0."""
 
 
 def continuing(
@@ -31,10 +35,8 @@ def continuing(
     }
     # all targets, starts and points are solved together
     starts, rates = np.array([[strength], [ABSENT]]), np.array([0.0, beta])[:, None, None]
-    after = [
-        *strength_after(t_end, starts, shared, beta=rates, alpha_p=alpha_p, eta=eta),
-        strength_after(t_end, starts, shared, alpha_p=alpha_p, eta=eta),
-    ]
+    solved = partial(strength_after, t_end, starts, shared, alpha_p=alpha_p, eta=eta, atol=FADED / 10_000)
+    after = [strengths * (strengths >= FADED) for strengths in (*solved(beta=rates), solved())]
     kept, learned = (
         ", ".join(f"{float(strengths[row, column]):.2g}" for strengths in after)
         for row, column in ((0, points // 5), (1, -1))

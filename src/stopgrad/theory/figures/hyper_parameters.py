@@ -91,7 +91,7 @@ def phases(settings: Mapping[str, Any], colour: str) -> tuple[np.ndarray, np.nda
     modes = Modes(**start)
     # k needs the ratio of the weights, however small they get
     atol = ATOL if colour == "min_k" else max(ATOL, FADED * float(modes.s0.min().clamp(max=1).sqrt()))
-    final = modes.final(t_end, rtol=RTOL, atol=atol, lowest_k=colour == "min_k")
+    final = modes.final(t_end, rtol=RTOL, atol=atol, lowest_k=colour == "min_k", stiff=True)
     lost = collapses(modes.at(final), RTOL).numpy()
     values = final.lowest_k if final.lowest_k is not None else final.s
     return values.numpy(), lost

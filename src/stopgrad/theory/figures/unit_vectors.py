@@ -104,7 +104,7 @@ def centre_and_residual(centring: float = 0.0, decorrelation: float = 0.0, seed:
     )
     x = noisy_views((2.0, 1.0, 0.5, 0.3), 0.5, IMAGES, seed)
     W = np.column_stack([np.eye(4), [0.5, 0.4, 0.3, 0.2]])
-    Z = descend(x, W, None, pull, STEPS, lr=0.5).z.reshape(STEPS, -1, len(W))
+    Z = descend(x, W, None, pull, STEPS, lr=0.5, shortest=0.1).z.reshape(STEPS, -1, len(W))
     centre = Z.mean(axis=1, keepdims=True)
     variances = np.linalg.eigvalsh((Z - centre).mT @ (Z - centre) / Z.shape[1]).clip(min=0)
     m_o, m_r = np.linalg.norm(centre, axis=(1, 2)), np.sqrt(variances.sum(axis=1))
