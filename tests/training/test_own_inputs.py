@@ -76,6 +76,16 @@ def test_series_train_resume_and_give_vectors(tmp_path, copied_at, same_state, q
     with pytest.raises(UsageError, match="its inputs are no images"):
         sg.search(whole, "photo.png", model=encoder)
 
+    ranked = sg.compare(whole, cut, data=series, model=encoder, views=shifted, quiet=True)
+    first, second = (row["score"] for row in ranked["ranking"])
+    assert first == second > 0.5  # equal weights get equal views; the two frequencies are one bit
+    blind = sg.compare(whole, data=series, model=encoder, views=lambda x: torch.randn_like(x), quiet=True)
+    assert blind["ranking"][0]["score"] < 0.2
+    with pytest.raises(UsageError, match=r"no images; .* sg.compare\(.*views=views"):
+        sg.compare(whole, cut, data=series, model=encoder)
+    with pytest.raises(UsageError, match=r"takes inputs of the shape \(2, 32\), but these have \(2, 20\)"):
+        sg.compare(whole, data=series[..., :20], model=encoder, views=shifted)
+
 
 def test_the_labels_of_a_table_are_no_inputs(tmp_path, unmeasured):
     pd = pytest.importorskip("pandas")

@@ -5,16 +5,8 @@ from typing import Annotated, Literal
 
 import typer
 
-from stopgrad.cli.options import (
-    Data,
-    DataDir,
-    Ignore,
-    Labels,
-    Objects,
-    Stages,
-    Tile,
-    with_assignments,
-)
+from stopgrad.cli import _training
+from stopgrad.cli.options import Data, DataDir, Ignore, Labels, Objects, Stages, Tile
 from stopgrad.cli.output import Json, Quiet, at_work, show
 from stopgrad.cli.paths import check_paths
 from stopgrad.cli.summary import summary_lines
@@ -27,9 +19,7 @@ app = typer.Typer()
 def pretrain(
     data: Data = None,
     data_dir: DataDir = None,
-    download: Annotated[
-        bool | None, typer.Option("--download", help="Download the data set if it is missing.")
-    ] = None,
+    download: _training.Download = None,
     method: Annotated[
         str | None,
         typer.Option(help="Training method, from `stopgrad methods`. Or your own, as FILE.py:NAME."),
@@ -41,28 +31,17 @@ def pretrain(
             "One of auto, convnet-64, -128 and -256, resnet-s, -p, -w and -m, resnet18 and timm/NAME."
         ),
     ] = None,
-    weights: Annotated[
-        str | None,
-        typer.Option(help="Pretrained weights: hf:OWNER/NAME, pretrained, a run, or a file or folder."),
-    ] = None,
+    weights: _training.Weights = None,
     out: Annotated[
         Path | None, typer.Option(help="Where to write the result. Default: a new folder in runs/.")
     ] = None,
-    epochs: Annotated[
-        int | None, typer.Option(min=1, metavar="N", help="Number of passes through all images.")
-    ] = None,
-    batch_size: Annotated[
-        int | None, typer.Option(min=2, metavar="N", help="Number of images in a training step.")
-    ] = None,
-    lr: Annotated[
-        float | None, typer.Option(min=0, metavar="RATE", help="Learning rate. It is used exactly as given.")
-    ] = None,
+    epochs: _training.Epochs = None,
+    batch_size: _training.BatchSize = None,
+    lr: _training.Lr = None,
     seed: Annotated[
         int | None, typer.Option(min=0, metavar="N", help="Random seed. Another number gives another run.")
     ] = None,
-    device: Annotated[
-        flags.Device | None, typer.Option(help="Device to compute on. auto: a GPU if there is one.")
-    ] = None,
+    device: _training.Device = None,
     precision: Annotated[
         flags.Precision | None, typer.Option(help="Number format. bf16 and fp16 are faster on GPUs.")
     ] = None,
@@ -103,7 +82,7 @@ def pretrain(
     time: Annotated[
         str | None, typer.Option(help="Time limit, such as 90s, 20m or 2h. It sets the epochs.")
     ] = None,
-    plan: Annotated[bool, typer.Option("--plan", help="Only print what would be done.")] = False,
+    plan: _training.Plan = False,
     quiet: Quiet = False,
     as_json: Json = False,
     ignore: Ignore = None,
@@ -127,9 +106,7 @@ def pretrain(
     changes = flags.settings_of({**locals(), "fit": None})
     check_paths(data=None if data_dir or resume else data)
     with at_work(quiet, only="pretraining") as jobs:
-        from stopgrad.config.schema import RunSettings
-
-        changes = with_assignments(changes, sets, [*RunSettings.model_fields, "ignore", "stages"])
+        changes = _training.with_sets(changes, sets)
         summary = jobs.pretrain(
             out=out,
             config=config,

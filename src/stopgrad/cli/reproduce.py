@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Annotated, NamedTuple
 
 import typer
 
-from stopgrad.cli import _trials
-from stopgrad.cli.output import Json, console, show, table
+from stopgrad.cli import _training, _trials
+from stopgrad.cli.output import Json, Quiet, console, show, table
 from stopgrad.errors import UsageError, unknown
 
 if TYPE_CHECKING:
@@ -81,9 +81,7 @@ def reproduce(
             "This folder has its archive, or a subfolder of images for each class."
         ),
     ] = None,
-    download: Annotated[
-        bool, typer.Option("--download", help="Download the data set if it is missing.")
-    ] = False,
+    download: Annotated[bool, _training.DOWNLOAD] = False,
     store: Annotated[
         Path | None,
         typer.Option(help="Folder for the results of `stopgrad reproduce`. Default: results/ledger."),
@@ -106,7 +104,7 @@ def reproduce(
             "images of --scale, their time is then measured, except for 'headlines'.",
         ),
     ] = False,
-    quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
+    quiet: Quiet = False,
     as_json: Json = False,
 ) -> None:
     """Test the claims of the papers by experiments.

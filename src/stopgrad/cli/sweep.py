@@ -8,8 +8,8 @@ from typing import Annotated, Any
 import typer
 from typer.core import TyperCommand
 
-from stopgrad.cli import _trials
-from stopgrad.cli.options import Data, DataDir, Labels, with_assignments
+from stopgrad.cli import _training, _trials
+from stopgrad.cli.options import Data, DataDir, Labels
 from stopgrad.cli.output import Json, Quiet, at_work, show
 from stopgrad.cli.paths import check_paths
 from stopgrad.config import flags
@@ -56,19 +56,10 @@ def sweep(
         typer.Option("--set", metavar="PATH=VALUE", help="Change a setting. It applies to all trials."),
     ] = None,
     model: Annotated[str | None, typer.Option(help="Architecture of the network. As for pretrain.")] = None,
-    weights: Annotated[
-        str | None,
-        typer.Option(help="Pretrained weights: hf:OWNER/NAME, pretrained, a run, or a file or folder."),
-    ] = None,
-    epochs: Annotated[
-        int | None, typer.Option(min=1, metavar="N", help="Number of passes through all images.")
-    ] = None,
-    batch_size: Annotated[
-        int | None, typer.Option(min=2, metavar="N", help="Number of images in a training step.")
-    ] = None,
-    lr: Annotated[
-        float | None, typer.Option(min=0, metavar="RATE", help="Learning rate. It is used exactly as given.")
-    ] = None,
+    weights: _training.Weights = None,
+    epochs: _training.Epochs = None,
+    batch_size: _training.BatchSize = None,
+    lr: _training.Lr = None,
     recipe: Annotated[
         str | None,
         typer.Option(
@@ -79,12 +70,8 @@ def sweep(
     config: Annotated[Path | None, typer.Option(help="YAML file of settings. All trials share them.")] = None,
     labels: Labels = None,
     data_dir: DataDir = None,
-    download: Annotated[
-        bool | None, typer.Option("--download", help="Download the data set if it is missing.")
-    ] = None,
-    device: Annotated[
-        flags.Device | None, typer.Option(help="Device to compute on. auto: a GPU if there is one.")
-    ] = None,
+    download: _training.Download = None,
+    device: _training.Device = None,
     figure: Annotated[
         Path | None,
         typer.Option(metavar="FILE", help="Also write the figure to this .html, .png or .svg file."),
@@ -100,7 +87,7 @@ def sweep(
     executor: _trials.Executor = "processes",
     start_within: _trials.StartWithin = None,
     repeat_older: _trials.RepeatOlder = False,
-    plan: Annotated[bool, typer.Option("--plan", help="Only print what would be done.")] = False,
+    plan: _training.Plan = False,
     quiet: Quiet = False,
     as_json: Json = False,
 ) -> None:
@@ -112,10 +99,9 @@ def sweep(
     changes = flags.settings_of(locals())
     check_paths(data=None if data_dir else data)
     with at_work(quiet, only="pretraining"), _with_advice(sets or []):
-        from stopgrad.config.schema import RunSettings
         from stopgrad.lab.sweeps.job import sweep as job
 
-        changes = with_assignments(changes, sets, [*RunSettings.model_fields, "ignore", "stages"])
+        changes = _training.with_sets(changes, sets)
         if "method" in changes:
             raise UsageError("--set method: use --method")
         result = job(

@@ -4,7 +4,7 @@ Legend: N images, D width.
 """
 
 import logging
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from functools import cache
 from pathlib import Path
@@ -19,10 +19,12 @@ from stopgrad._utils.progress import display, phase
 from stopgrad._utils.resize import Fit
 from stopgrad._utils.results import Result
 from stopgrad.config.adapt import AdaptSettings, stored_settings
+from stopgrad.config.own_code import own_views, with_own_code
 from stopgrad.config.parse import read_yaml
 from stopgrad.data.dataset import ENOUGH
 from stopgrad.data.decoding.reading import Reading
 from stopgrad.data.finding.data_names import data_name, folder_of, is_own
+from stopgrad.data.own_views import CalledViews
 from stopgrad.data.skipped import Skipped
 from stopgrad.data.sources import (
     ArrayPart,
@@ -30,8 +32,9 @@ from stopgrad.data.sources import (
     listed_once,
     load_all,
     load_dataset,
+    load_samples,
 )
-from stopgrad.data.sources.in_memory import ImagesLike, as_data, names_in_memory
+from stopgrad.data.sources.in_memory import ImagesLike, as_data, holds_images, names_in_memory
 from stopgrad.data.splits.partition import Partition
 from stopgrad.data.splits.splits_file import Kept
 from stopgrad.data.views import preset
@@ -44,7 +47,7 @@ from stopgrad.networks._given import MODULE, template_of, unused_model
 from stopgrad.postmortem.files import check_size, read_views
 from stopgrad.postmortem.measured import of_rows, of_vectors
 from stopgrad.runs.images import run_data, with_changes
-from stopgrad.runs.loading import load_run
+from stopgrad.runs.loading import LoadedRun, load_run
 from stopgrad.runs.seen_labels import seen_images
 from stopgrad.runs.whereabouts import Whereabouts, images_of, present_settings
 from stopgrad.stored.run import Run, RunFolder
@@ -103,6 +106,7 @@ def compare(
     device: str = "auto",
     quiet: bool = False,
     model: nn.Module | None = None,
+    views: Callable[..., Any] | None = None,
 ) -> Ranking:
     """Rank runs, checkpoints or files of vectors by `stopgrad.quality`, without labels.
 
@@ -118,6 +122,8 @@ def compare(
         device: "auto", "cpu", "cuda" or "mps".
         quiet: whether to hide the progress.
         model: the module of a run that has trained your own, see `load_encoder`.
+        views: for runs on inputs that are no images, the function that makes their views, as for `pretrain`.
+            ``data`` then has the inputs, best some that no run has learned from.
 
     Returns:
         A dictionary with ``ranking``, the best first: for each its ``path``, ``score`` (the quality in bits,
@@ -147,19 +153,41 @@ def compare(
         )
     if model is not None and (files or not any(map(_needs_module, places))):
         raise unused_model(places[0])
-    with state_kept(), display(not quiet):
-        given, module = as_data(data), template_of(model)
-        found, images = (
-            (_of_files(files), None) if files else _of_runs(places, given, data_dir, device, module)
+    shapes = [None] if files else [_encoder_of(place).get("shape") for place in places]
+    if views is not None and not all(shapes):
+        raise UsageError("views: only for runs on inputs that are no images; all others get the same views")
+    if all(shapes) and (views is None or not holds_images(data)):
+        raise UsageError(
+            f"{places[0]}: its inputs are no images; compare such runs in Python with "
+            "sg.compare(*runs, data=inputs, model=encoder, views=views)"
         )
+    with state_kept(), display(not quiet):
+        given, module = as_data(data, are_samples=all(shapes)), template_of(model)
+        if files:
+            found, images = _of_files(files), None
+        elif views is not None:
+            found, images = _of_samples(places, given, views, device, module)
+        else:
+            found, images = _of_runs(places, given, data_dir, device, module)
     ranked = sorted(found, key=lambda one: one.order)
     rows = [_row(one, ranked[0]) for one in ranked]
     return Ranking(ranking=rows, images=images, reliability=dict(RELIABILITY))
 
 
+def _encoder_of(path: Path) -> Mapping[str, Any]:
+    encoder: Mapping[str, Any] = read_yaml(RunFolder.existing(path).config).get("encoder", {})
+    return encoder
+
+
 def _needs_module(path: Path) -> bool:
-    encoder = read_yaml(RunFolder.existing(path).config).get("encoder", {})
-    return str(encoder.get("name")).startswith(MODULE)
+    return str(_encoder_of(path).get("name")).startswith(MODULE)
+
+
+def _verdict(path: Path, loaded: LoadedRun) -> str | None:
+    """Return the doctor's verdict on a run, or on it up to a checkpoint."""
+    run = Run(loaded.folder.path)
+    diagnosis = run.diagnosis if path.is_dir() else run.diagnosis_at(loaded.step)
+    return None if diagnosis is None else diagnosis.verdict
 
 
 def _row(one: Compared, first: Compared) -> dict[str, Any]:
@@ -202,6 +230,27 @@ def _is_checkpoint(path: Path) -> bool:
     """Whether a file is one of those in which a run keeps weights."""
     own = RunFolder(Path())
     return path.suffix == ".ckpt" or path.name in (own.start.name, own.best.name)
+
+
+def _of_samples(
+    paths: Sequence[Path],
+    data: Mapping[str, Any],
+    views: Callable[..., Any],
+    device: str,
+    module: nn.Module | None,
+) -> tuple[list[Compared], dict[str, Any]]:
+    """Judge runs on the same views of inputs that are no images; also say which these are."""
+    seen = materialise(load_samples(with_changes(DataSettings(), data))[0], IMAGES, 0)
+    settings = own_views(with_own_code({"views": views})["views"])
+    called, shape, found = CalledViews.tried_on(seen, settings, 0), tuple(seen.images.shape[1:]), []
+    for path in paths:
+        if (own := tuple(_encoder_of(path)["shape"])) != shape:
+            raise UsageError(f"{path}: takes inputs of the shape {own}, but these have {shape}")
+        loaded = load_run(path, device, "auto", module=module, any_inputs=True)
+        check_size("data", len(seen), loaded.encoder.width)
+        quality = view_quality(loaded.encoder, loaded.embedder, seen, called)
+        found.append(Compared(path, quality, _verdict(path, loaded), seen.groups))
+    return found, {"data": data["name"], "count": len(seen), "views": settings.code, "skipped": []}
 
 
 def _of_runs(
@@ -261,11 +310,8 @@ def _of_runs(
             seen, partition = images(loaded.reading, embedder.resize.fit)
             check_size(source.name, len(seen), encoder.width)
             quality = view_quality(encoder, embedder, seen, preset(VIEWS, embedder.size))
-            run = Run(loaded.folder.path)
-            diagnosis = run.diagnosis if path.is_dir() else run.diagnosis_at(loaded.step)
-            verdict = None if diagnosis is None else diagnosis.verdict
             labelled = seen_images(loaded, source, partition, seen)
-            found.append(Compared(path, quality, verdict, seen.groups, int(labelled.sum())))
+            found.append(Compared(path, quality, _verdict(path, loaded), seen.groups, int(labelled.sum())))
             comparing.advance()
     about = {"data": str(folder_of(source) or source.name), "count": len(seen), "views": VIEWS}
     return found, about | {"skipped": list(map(asdict, dict.fromkeys(skipped)))}
