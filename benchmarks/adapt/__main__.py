@@ -3,7 +3,7 @@
     python -m benchmarks.adapt --data FOLDER --work WORK [--sets cells signs] [--sides pretrain dino]
 
 FOLDER has a subfolder for each set, with train/CLASS/* and test/CLASS/*. Runs and vectors go into WORK. What
-results/adapt.json has is not run again. The table of docs/measurements/accuracy.md is written at the end;
+results/adapt.json has is not run again. The table of results/small_folders.md is written at the end;
 without --data, nothing else is done.
 """
 

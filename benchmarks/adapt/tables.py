@@ -1,4 +1,4 @@
-"""The names of the sets, and the table of docs/measurements/accuracy.md."""
+"""The names of the sets, and the table of results/small_folders.md."""
 
 import re
 from typing import Any
@@ -6,7 +6,7 @@ from typing import Any
 from benchmarks.harness import ROOT, markdown
 from stopgrad._utils.files import write_text
 
-PAGE = ROOT / "docs/measurements/accuracy.md"
+PAGE = ROOT / "benchmarks/results/small_folders.md"
 SETS = {
     "cells": "blood cells", "eurosat": "EuroSAT", "signs": "traffic signs", "omniglot": "Omniglot",
     "imagenette": "Imagenette", "cifar": "CIFAR-10", "birds": "birds", "coffee": "coffee leaves",
