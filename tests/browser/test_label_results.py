@@ -1,5 +1,6 @@
 """The steps "Check" and "Results": the way to a stated accuracy, its figures, and the files."""
 
+import os
 import re
 from pathlib import Path
 
@@ -31,6 +32,7 @@ from .label_user import (
     rows,
     save,
     selected,
+    shown,
     start,
     step,
     summary,
@@ -190,3 +192,60 @@ def test_no_share_is_beyond_the_edge_they_can_be_saved_and_the_report_has_the_pa
     assert {row["class"] for row in rows(Path(download.value.path()))} == set(painted)
     page.goto(Path("classes.html").absolute().as_uri())
     assert colours(page.locator("#result .swatch")) == painted
+
+
+def test_sums_and_conditions_reach_the_report_and_the_results_are_known_after_a_restart(start):
+    for file in list(Path("photos").iterdir()):
+        os.renames(file, Path("photos", f"well{int(file.stem) // 25}{'ud'[int(file.stem) >= 75]}", file.name))
+    names = [file.relative_to("photos") for file in sorted(Path("photos").glob("*/*"))[::5]]
+    save([{"id": name.as_posix(), "label": kind(name.name), "asked": "chosen"} for name in names])
+    page = start("results")
+    page.get_by_text("Add up classes").click()
+    page.get_by_label("Name of the sum").fill("tissue")
+    for name in KINDS[1:]:
+        page.get_by_label(f"Add {name}").check()
+    page.get_by_role("button", name="Add the sum").click()
+    expect(page.locator(".shares thead th").last).to_have_text("tissue (sum)")
+    page.get_by_text("Compare conditions").click()
+    page.get_by_label("well0u").click()
+    for typed in ("control", "Control", "control"):  # without waiting for the replies
+        page.keyboard.type(typed)
+        page.keyboard.press("Tab")
+    page.get_by_label("names contain").fill("d")
+    page.get_by_label("the condition").fill("drug")
+    page.get_by_role("button", name="Give it").click()
+    expect(page.get_by_text("Compare conditions")).to_have_text("Compare conditions: control (3), drug (3)")
+    check_accessibility(page)
+    page.get_by_label("Also copy the images").check()
+    write_results(page)
+    assert "The samples show no difference from control" in Path("classes.html").read_text("utf-8")
+
+    start.stop()
+    page = start("results")
+    expect(page.get_by_role("link", name="Download the report")).to_be_visible()
+    expect(page.get_by_label("Also copy the images")).to_be_checked()
+    page.get_by_text("Add up classes: tissue").click()
+    page.get_by_role("button", name="Remove tissue").click()
+    expect(page.get_by_label("Steps")).to_contain_text("outdated")
+
+
+def test_each_spelling_of_doubt_is_offered_as_unsure(start):
+    give()
+    page = start()
+    for typed in ("unclear", "tumor?", "tumor or stroma"):
+        image = shown(page)
+        page.keyboard.type(typed)
+        expect(page.get_by_role("listbox").get_by_role("option").first).to_have_text("UnsureEnter")
+        press(page, "Enter")
+        assert {"id": image, "label": "", "asked": "skipped"} in rows()
+
+
+def test_copies_are_set_aside_and_brought_back(start):
+    for name, number in (("900.png", 0), ("901.png", 0), ("902.png", 100)):
+        paint(name, number)
+    labels, page = give(), start("duplicates")
+    page.get_by_role("button", name="Keep one of each group, and set 3 aside").click()
+    expect(page.get_by_text("No copies were found")).to_be_visible()
+    expect(summary(page)).to_contain_text(f"{len(labels)} of {COUNT} labelled")
+    page.get_by_role("button", name="Bring back the 3").click()
+    expect(heading(page)).to_have_text("2 groups of copies")

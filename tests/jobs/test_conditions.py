@@ -12,7 +12,7 @@ from stopgrad.classifiers.conditions import Arm, difference
 from stopgrad.classifiers.sample_shares import SampleShares
 from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying._conditions import comparisons
-from stopgrad.jobs.classifying.shares import _members
+from stopgrad.jobs.classifying.shares import members_of
 
 from .conftest import rows_of
 from .test_one_figure import printed_table, report_table
@@ -68,7 +68,7 @@ def test_the_unit_is_the_coarsest_sample_of_a_condition():
     assert compared(arm=arms, plate="x x y y x x y y", well=slides) == {"arm": ("plate", [2, 2])}
     assert compared(level1=arms, subfolder=slides) == {"level1": ("subfolder", [4, 4])}
     assert compared(subfolder="ctrl ctrl drug drug") == {"subfolder": (None, [0, 0])}
-    assert compared(subfolder=slides) == {}
+    assert compared(subfolder=slides) == compared(subfolder=slides, group=slides) == {}
     assert compared(arm="a a b b", subfolder="a/cat a/dog b/cat b/dog") == {"arm": (None, [0, 0])}
 
 
@@ -116,10 +116,10 @@ def test_a_difference_and_a_sum_are_the_same_everywhere(prepared, stopgrad):
 
 def test_the_classes_of_a_sum_may_have_commas_and_must_exist():
     classes = ["a", "a,b", "c", "3"]
-    assert _members({"x": "a,b, c,a", "y": [3, "a,b"]}, classes, []) == {
+    assert members_of({"x": "a,b, c,a", "y": [3, "a,b"]}, classes, []) == {
         "x": ["a,b", "c", "a"],
         "y": ["3", "a,b"],
     }
     for sums, says in (({"a": "c"}, "no class has"), ({"x": "a,d"}, "'d' is no"), ({"x": "c"}, "'c' is no")):
         with pytest.raises(UsageError, match=says):
-            _members(sums, classes, ["c"])
+            members_of(sums, classes, ["c"])

@@ -105,18 +105,29 @@ def test_each_number_is_the_same_everywhere(project, stopgrad, step, without):
     page.post("leave_out", json={"without": without}).raise_for_status()
     for by, texts in in_table.items():
         assert dict(settled(page, "post", "shares", json={"by": by})["texts"]) == texts
+    rows = [row for row in rows_of("n.csv") if row.get("missing_at_most")]
+    in_page = dict(settled(page, "post", "shares", json={})["found"])
+    assert in_page == (result.found or {})
+    assert {row["class"]: int(row["missing_at_most"]) for row in rows} == {
+        name: one["missing"] for name, one in in_page.items()
+    }
+    for row in rows:
+        assert float(row["found_at_least"]) == pytest.approx(in_page[row["class"]]["at_least"], abs=1e-6)
+    for name, whole in result.shares["all"][""]["classes"].items():
+        parts = [one["classes"][name] for one in result.shares["subfolder"].values()]
+        assert whole["high"] - whole["low"] <= max(one["high"] - one["low"] for one in parts) + 1e-9
     assert printed_table(printed, "subfolder") == in_table["subfolder"]
-    for name, row in report_table(report, "subfolder").items():
+    for name, row in report_table(report, "sample").items():
         assert row.items() >= in_table["subfolder"][name].items()
 
     in_terminal, in_report = printed_table(printed, "class"), report_table(report, "class")
     assert len(summary["classes"]) == len(in_terminal) >= 3
     for one in summary["classes"]:
         name, recall = one["name"], one["recall"]["cell"] if one["recall"] else "?"
-        assert in_terminal[name]["share of the folder"] == one["share"]["cell"] != "?"
+        assert in_terminal[name]["share of the folder"] != "?"
         whole = in_table["all"][""].get(name, "\u2013")
         assert in_report[name]["share (without c)" if without else "share"] == whole
-        assert without or whole == one["share"]["cell"]
+        assert without or whole == in_terminal[name]["share of the folder"]
         assert (
             in_terminal[name].get("recall on new images", "?") == in_report[name].get("recall", "?") == recall
         )

@@ -115,12 +115,13 @@ def test_each_accuracy_says_what_it_is_about():
             "comparisons": {},
             "new_groups": None,
             "new_samples": {"text": "55 to 69 %", "by": "subfolder"},
+            "counts": {"subfolder": {"Slide 1": {}, "slide_2": {}}},
         }
     )
     assert {name: says[:13] for name, says in said.items()} == {
         "This table": "At least 99 %",
         "New images like these": "86 to 96 % ri",
-        "Images of a new subfolder": "55 to 69 % ri",
+        "Images of a new slide": "55 to 69 % ri",
     }
 
 

@@ -79,7 +79,7 @@ def test_the_page_renews_its_report_and_its_folders_with_each_table(prepared_run
     background._write_classes()
     save(page, "100.png", "rare")
     background = Background(work, Path("classes.csv"))  # as after a restart
-    work.record.leave_out(["rare"])
+    work.record.choose(without=["rare"])
     background.classify()
     background._write_classes()
     assert "(without rare)" in Path("classes.html").read_text("utf-8")

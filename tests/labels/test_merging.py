@@ -8,6 +8,7 @@ import pytest
 
 from stopgrad.classifiers.labels import CHOSEN, RANDOM, RESERVED, Entry
 from stopgrad.data.labels.tracking.table import Table
+from stopgrad.data.sources import DataSettings, load_all
 from stopgrad.errors import UsageError
 
 from .conftest import labels_of, opened, read, write
@@ -38,9 +39,12 @@ def save(rows, **edits):
 
 
 def now(record):
-    """Return the labels of the images 0 to 9 as one word, which a new command must read too."""
+    """Return the labels of the images 0 to 9 as one word. A command reads those that the file has."""
     labels = labels_of(record)
-    assert labels_of(opened(FILE)) == labels
+    saved = {row["id"]: row["label"] for row in read(FILE) if row["label"]}
+    assert labels_of(opened(FILE)) == saved
+    assert labels_of(opened(FILE, writing=True)) == labels
+    assert labels == saved or record.restored()
     return "".join(labels.get(f"{number}.png", ".") for number in range(10))
 
 
@@ -171,3 +175,20 @@ def test_asking_for_more_images_does_not_put_answers_back_into_an_older_copy(pag
     with pytest.raises(UsageError, match="keep or drop them"):
         opened(FILE).ask({page.row_of["7.png"]: CHOSEN})
     assert FILE.read_bytes() == saved
+
+
+def test_commands_use_an_older_copy_as_it_is_and_its_classes_stay_left_out(page):
+    for number, label in ((5, "b"), (6, "glass"), (7, "glass")):
+        answer(page, number, label)
+    page.choose(without=["glass"])
+    copy, then = read(FILE), labels_of(page)
+    page.rename("glass", "empty")
+    page.rename("b", "a")
+    answer(page, 8, "c")
+    save(copy)
+    assert labels_of(record := opened(FILE)) == then
+    assert record.choices().without == ["glass"]
+    assert labels_of(opened(FILE, writing=True).continued_in(Path("next.csv"))) == then
+    found = load_all(DataSettings(name="data", labels=str(FILE), workers=0)).found  # as adapt reads it
+    assert np.bincount(found.label[found.label >= 0]).tolist() == [5, 1, 2]
+    assert now(page) == "aaaaaaemptyemptyc."  # the page can still bring its answers back

@@ -362,6 +362,8 @@ class _Folder(NamedTuple):
             value[:, number] = self._images(index == number, decided[:, number])[:, 0]
             low[:, number] = own[:, 1] / np.maximum(own[:, 1] + others[:, 2], 1e-9)
             high[:, number] = 1 - others[:, 1] / np.maximum(own[:, 2] + others[:, 1], 1e-9)
+        # less than half an image is none
+        value[(value < 0.5) & (np.nanmax(value, axis=1, keepdims=True) >= 0.5)] = 0
         total = np.nansum(value, axis=1, keepdims=True)
         value /= np.where(total > 0, total, np.nan)
         has_counted = counted[np.where(self.labels.known, index, decided.argmax(1))]

@@ -98,6 +98,8 @@ def main() -> None:
     try:
         words = sys.argv[1:]
         check_urls(words)
+        if words[:1] != ["classify"] and sum(word.partition("=")[0] == "--labels" for word in words) > 1:
+            raise UsageError("--labels: give one table; stopgrad classify compares those of two people")
         # on Windows, typer would also expand the pattern of shards in --data-dir
         status = app(
             expanded(words, wildcards=words[:1] in (["compare"], ["explore"])), standalone_mode=False

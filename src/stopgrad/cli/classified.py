@@ -171,6 +171,8 @@ def _facts(result: dict[str, Any]) -> dict[str, str]:
     facts["flags"] = f"unfamiliar images: {result['unfamiliar']:,}, doubtful labels: {result['doubtful']:,}"
     if result["unsure"]:
         facts["flags"] += f", unsure answers: {result['unsure']:,}"
+    if result.get("disputed"):
+        facts["flags"] += f", labels that a second person disputes: {result['disputed']:,}"
     if result["cut_off"]:
         facts["flags"] += f", images with content that was cut off: {result['cut_off']:,}"
     facts |= {key: result[key] for key in ("report", "folders", "maps", "classifier", "onnx") if result[key]}

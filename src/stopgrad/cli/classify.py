@@ -23,10 +23,11 @@ def classify(
     ] = None,
     data: Folder = None,
     labels: Annotated[
-        str | None,
+        list[str] | None,
         typer.Option(
             metavar="FILE",
-            help="Table of labels. Default: your last answers in `stopgrad label`, and subfolders.",
+            help="Table of labels. Default: your last answers in `stopgrad label`, and subfolders. Give it "
+            "again to compare another person's table.",
         ),
     ] = None,
     classifier: Annotated[
@@ -71,6 +72,9 @@ def classify(
             "--sum", metavar="NAME=CLASS,CLASS", help="Also count some classes together. It can be repeated."
         ),
     ] = None,
+    all_classes: Annotated[
+        bool, typer.Option("--all-classes", help="Count the classes that the labelling page leaves out, too.")
+    ] = False,
 ) -> None:
     """Give every image a class, and estimate the accuracy.
 
@@ -83,14 +87,21 @@ def classify(
             f"--sum {wrong[0]}: name the sum and its classes, as in --sum infected=ring,schizont"
         )
     members = {name.strip(): own for name, _, own in (text.partition("=") for text in sums or ())}
+    if all_classes and without:
+        raise UsageError("--all-classes leaves out no class, and --without leaves out some; remove one")
+    first, second = (labels[0], labels[1:]) if labels else (None, [])
     check_paths(run, data)
     with at_work(quiet, only="classifying.classify"):
         from stopgrad.jobs.classifying.classify import classify as job
 
         images = with_sets(data, sets, tile, objects)
         result = job(
-            run, out, images, labels=labels, classifier=classifier, onnx=onnx, counts=counts, device=device,
-            exact=exact, batch=batch, align=align, without=without or (), report=report, folders=folders,
-            link=link, sums=members,
+            run, out, images, labels=first, classifier=classifier, onnx=onnx, counts=counts, device=device,
+            exact=exact, batch=batch, align=align, without=[] if all_classes else without or None,
+            report=report, folders=folders, link=link, sums=members or None, second=second,
         )  # fmt: skip
-    show(result, as_json, lines_of(result, with_shares=bool(counts or without or sums)) + remarks(result))
+    show(
+        result,
+        as_json,
+        lines_of(result, with_shares=bool(counts or without or result["sums"])) + remarks(result),
+    )

@@ -1,13 +1,16 @@
 """The samples of a folder, and how many images of each class they have."""
 
+import math
 from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
 from stopgrad._utils.order import natural
+from stopgrad.classifiers.checking import Recall
 from stopgrad.classifiers.sample_shares import SampleFigures
 from stopgrad.data.labels.samples import LEVELS, Study
+from stopgrad.data.labels.tracking.choices import Choices
 from stopgrad.data.usual_names import composed
 from stopgrad.jobs.images import EmbeddedImages
 from stopgrad.labels.known import KnownLabels
@@ -18,6 +21,7 @@ Shares = dict[str, dict[str, SampleFigures]]
 """For example ``shares["subfolder"]["day1"]["classes"]["platelet"]["low"]``."""
 ALL, WAYS = "all", ("group", "scene", "subfolder", "batch")
 """The whole folder as one sample, and the usual ways to divide it, those first that are likeliest samples."""
+CONDITION = "condition"
 
 
 def main_way(ways: Mapping[str, Collection[str]]) -> str:
@@ -65,6 +69,14 @@ def samples_of(
     return study.divisions()
 
 
+def with_conditions(ways: dict[str, list[str]], choices: Choices) -> dict[str, list[str]]:
+    """Add the conditions that the user has given the samples. They overrule a column of that name."""
+    samples = ways.get(choices.by, [])
+    before = ways.get(CONDITION, [""] * len(samples)) if samples else []
+    named = [choices.conditions.get(sample, own) for sample, own in zip(samples, before, strict=True)]
+    return ways | {CONDITION: named} if named != before and len(set(named) - {""}) > 1 else ways
+
+
 def count_parts(
     parts: Sequence[str],
     column: Sequence[str],
@@ -103,4 +115,19 @@ def count_columns(
     ]
     return {key: [row.get(key) for row in rows] for key in ("by", "name", "class", "images")} | {
         key: [round(row[key], 6) if key in row else None for row in rows] for key in ("share", "low", "high")
+    }
+
+
+def found_columns(
+    table: Mapping[str, Sequence[Any]], found: Mapping[str, Recall] | None
+) -> dict[str, list[Any]]:
+    """Return what an audit adds to the `count_columns`: how much of each class in the folder is ``found``."""
+    if not found:
+        return {}
+    rows = [
+        found.get(name) if way == ALL else None for way, name in zip(table["by"], table["class"], strict=True)
+    ]
+    return {
+        "found_at_least": [one and math.floor(one["at_least"] * 1e6 + 1e-6) / 1e6 for one in rows],
+        "missing_at_most": [one and one["missing"] for one in rows],
     }

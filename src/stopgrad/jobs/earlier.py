@@ -118,7 +118,8 @@ def _write(file: Path, saved: SavedModel | None) -> None:
 
 def _use(file: Path, source: ImageSource, record: Record, whatever_classes: bool = False) -> None:
     if (saved := _read(file, source)) is not None:
-        record.add_to(examples_in(saved.model, saved.metadata.groups), whatever_classes)
+        about = saved.metadata
+        record.add_to(examples_in(saved.model, about.groups), about.choices, about.order, whatever_classes)
 
 
 def _checked(file: Path, source: ImageSource) -> Path:
@@ -164,7 +165,8 @@ def _is_current(file: Path, source: ImageSource) -> bool:
         return False
     if saved.metadata.run_labels is not None:
         with suppress(UsageError):  # the run's images may be gone
-            return not saved.metadata.is_outdated(ImageSource.labelled(source.home)[1])
+            about, record = saved.metadata, ImageSource.labelled(source.home)[1]
+            return not about.is_outdated(record) and about.choices == record.choices().for_other_images()
     if table_digest(source) in (None, saved.metadata.run_table):
         return True
     if saved.metadata.labels is not None or not saved.model.classes:
@@ -180,7 +182,7 @@ def _fitted_at_home(source: ImageSource, copy: Path) -> bool:
     known = record.read()
     if known.values is not None or len(known.labels.classes) < 2:
         return False
-    _check_reading(metadata := ModelMetadata.of(home, known), source)
+    _check_reading(metadata := ModelMetadata.of(home, known).as_chosen_in(record), source)
     vectors = FolderVectors(home.loaded, home.images.part).full
     rows = vectors.complete(in_turns(known.labels.index)[:MOST].numpy(), "Embedding the earlier labels")
     model = fit_classes(Space(vectors.of(rows)), known.take(rows).labels).model

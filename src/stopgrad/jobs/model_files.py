@@ -20,6 +20,7 @@ from stopgrad.classifiers.cascade import Gate
 from stopgrad.classifiers.earlier import undisclosed
 from stopgrad.classifiers.model import Model
 from stopgrad.classifiers.space import LOCAL
+from stopgrad.data.labels.tracking.choices import Choices
 from stopgrad.errors import UsageError, first_line
 from stopgrad.jobs.model_metadata import ModelMetadata
 from stopgrad.runs.loading import LoadedRun
@@ -79,6 +80,8 @@ class SavedModel(NamedTuple):
             with suppress(OSError, ValueError, KeyError, TypeError):  # the model works without it
                 private = json.loads((folder / PRIVATE / name).read_bytes())
                 metadata = replace(self.metadata, **{name: private[name] for name in _PRIVATE_METADATA})
+                choices, order = Choices(**private.get("choices", {})), private.get("order", [])
+                metadata = replace(metadata, choices=choices, order=order)
                 return self._replace(metadata=metadata, examples=private["examples"])
         return self
 
@@ -92,7 +95,9 @@ class SavedModel(NamedTuple):
             "tested": model.tested,
             "locality": model.locality,
             "encoder": self.encoder,
-            "purpose": asdict(shared),
+            "purpose": {
+                name: one for name, one in asdict(shared).items() if name not in ("choices", "order")
+            },
             "cascade": gate is not None,
             "exact": self.exact,
             "cautious": self.cautious,
@@ -102,6 +107,7 @@ class SavedModel(NamedTuple):
             tensors |= {f"gate.{name}": tensor for name, tensor in gate._asdict().items()}
         content = _bytes_of(tensors, {"stopgrad": json.dumps(CLASSIFIER.stamped(about))})
         private = {name: getattr(metadata, name) for name in _PRIVATE_METADATA} | {"examples": self.examples}
+        private |= {"choices": vars(metadata.choices), "order": metadata.order}
         write_text(path.parent / PRIVATE / f"{model_digest(model)}.json", json.dumps(private))
         kept = _copy_of(path) if keep and path.exists() and path.read_bytes() != content else None
         with whole_file(path) as temporary:

@@ -9,6 +9,7 @@ from typing import Any
 from stopgrad.classifiers.earlier import group_hashes
 from stopgrad.data.files.storage import file_digest
 from stopgrad.data.finding.data_names import folder_of
+from stopgrad.data.labels.tracking.choices import Choices
 from stopgrad.data.objects.store import Objects
 from stopgrad.data.tiles.store import Tiles
 from stopgrad.errors import UsageError
@@ -32,6 +33,8 @@ class ModelMetadata:
         groups: the `group_hashes` of its labels.
         run_table: the `table_digest` of the run when it was made.
         run_labels: the `labels_digest`, if it was fitted to the labels that the run reads by default.
+        choices: the project's for the shares, as far as they hold for other images.
+        order: the classes in the order of the page's keys, which gives them their colours.
     """
 
     question: str = ""
@@ -42,6 +45,8 @@ class ModelMetadata:
     groups: list[str] = field(default_factory=list, compare=False)
     run_table: str | None = field(default=None, compare=False)
     run_labels: str | None = field(default=None, compare=False)
+    choices: Choices = field(default_factory=Choices, compare=False)
+    order: list[str] = field(default_factory=list, compare=False)
 
     @classmethod
     def of(cls, source: ImageSource, known: KnownLabels) -> "ModelMetadata":
@@ -57,6 +62,12 @@ class ModelMetadata:
         groups = sorted(group_hashes(known.labels, known.group_names))
         labels = int(known.labels.known.sum())
         return cls(known.question, labels, cutting, channels, groups=groups, run_table=table_digest(source))
+
+    def as_chosen_in(self, record: Record) -> "ModelMetadata":
+        """Return the same with the choices and the order of the classes that a record has now."""
+        if record.read().values is not None:
+            return self
+        return replace(self, choices=record.choices().for_other_images(), order=record.present_order())
 
     def extends(self, other: "ModelMetadata") -> bool:
         """Whether it differs from another only in having more labels."""

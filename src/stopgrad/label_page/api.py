@@ -21,6 +21,7 @@ from stopgrad.classifiers.choice import BEFORE_RANDOM
 from stopgrad.classifiers.labels import AUDITED, CONFIRMED
 from stopgrad.classifiers.sample_shares import counted_classes
 from stopgrad.data.finding.data_names import folder_of
+from stopgrad.data.finding.set_aside import ARE_ASIDE
 from stopgrad.data.labels.tracking.table import Conflict
 from stopgrad.data.thumbnails import pixels_at, thumbnail
 from stopgrad.data.tiles._surroundings import surroundings
@@ -35,11 +36,14 @@ from stopgrad.jobs.labelling.figures import assess
 from stopgrad.jobs.labelling.improving import improvement_of
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.jobs.labelling.sampler import Question
+from stopgrad.label_page import choosing
 from stopgrad.label_page.background import PAUSE, Background
 from stopgrad.label_page.browsing import Browsing
 from stopgrad.label_page.framed import framed
 from stopgrad.label_page.replies import GRID, described, reading, row_named
+from stopgrad.labels.answers import means_unsure
 from stopgrad.report.colours import colour_at
+from stopgrad.report.conclusions import noun_of
 
 RESULTS = {"out": "text/csv", "shares_table": "text/csv", "report": "text/html"}
 """The files that can be downloaded, with their types."""
@@ -73,6 +77,20 @@ class LeftOut(BaseModel):
     """The classes that the shares do not count."""
 
     without: list[str]
+
+
+class Sum(BaseModel):
+    """A sum, and its ``classes``. Without any, it is removed."""
+
+    name: str = Field(min_length=1, max_length=100)
+    classes: list[str]
+
+
+class Conditions(BaseModel):
+    """The condition of some of the samples that ``by`` names. An empty one is removed."""
+
+    by: str
+    conditions: dict[str, Annotated[str, Field(max_length=100)]]
 
 
 class Wanted(BaseModel):
@@ -131,11 +149,19 @@ class LabelPage:
         for always in (self.state, self.progress):
             router.add_api_route(f"/{always.__name__}", always)
         showing = (self.next, self.recent, self.questions, self.image, self.duplicates, *browsing.getting)
-        for route in (self.summary, self.result, *showing):
+        for route in (self.summary, self.result, self.is_unsure, *showing):
             router.add_api_route(f"/{route.__name__}", route, dependencies=[in_place])
         editing = (self.labels, self.rename, self.undo, self.redo, self.settle, self.restored, self.split)
-        working = (self.improve, self.cancel, self.classify, self.retry)
-        checking = (self.goal, self.check, self.leave_out, self.shares, self.directed)
+        working = (self.improve, self.cancel, self.classify, self.retry, self.set_aside)
+        checking = (
+            self.goal,
+            self.check,
+            self.leave_out,
+            self.sum,
+            self.conditions,
+            self.shares,
+            self.directed,
+        )
         finding = (self.images, self.grid, self.members, *browsing.posting)
         for posted in (*editing, *working, *checking, *finding):
             checks = [Depends(self._same_table), *[in_place] * (posted != self.retry)]
@@ -152,6 +178,7 @@ class LabelPage:
             "file": str(work.record.path),
             "complete": work.is_complete,
             "bands": work.record.images.part.channels,
+            "aside": sum(one.count or 0 for one in work.record.images.skipped if one.reason == ARE_ASIDE),
             "tiled": work.record.settings.has_scenes,
         }
         try:
@@ -260,8 +287,23 @@ class LabelPage:
         """Leave classes out of the shares, also in the report. The choice is kept with the labels."""
         record = self.work.record
         counted_classes(record.read().labels.classes, wanted.without)
-        record.leave_out(wanted.without)
+        record.choose(without=wanted.without)
         return self._reply()
+
+    def sum(self, wanted: Sum) -> dict[str, Any]:
+        """Count some classes together, also in the report. The sum is kept with the labels."""
+        choosing.set_sum(self.work.record, wanted.name, wanted.classes)
+        return self._reply()
+
+    def conditions(self, wanted: Conditions) -> dict[str, Any]:
+        """Name the conditions that the report compares. They are kept with the labels."""
+        choosing.set_conditions(self.work.record, wanted.by, wanted.conditions)
+        return self._reply()
+
+    def is_unsure(self, name: str) -> bool:
+        """Return whether a name that is typed would be saved as "unsure"."""
+        record = self.work.record
+        return means_unsure(name, record.read().labels.classes, record.settings)
 
     def shares(self, wanted: Samples) -> dict[str, Any]:
         """Return the ``ways`` to divide the folder, and the last estimate for the ``samples`` of one."""
@@ -274,7 +316,12 @@ class LabelPage:
             sample: {name: share_text(**share) for name, share in one["classes"].items()}
             for sample, one in last.samples.items()
         }
-        shown = {"samples": last.samples, "texts": list(texts.items())}  # a list keeps their order
+        shown: dict[str, Any] = {
+            "noun": noun_of(last.by, {**dict.fromkeys(ways, ()), last.by: last.samples}),
+            "samples": last.samples,
+            "texts": list(texts.items()),
+        }  # a list keeps their order
+        shown["found"] = list((work.checker.found() or {}).items())
         return {"ways": ways, "by": last.by, **shown, "counted": last.counted, "is_current": is_current}
 
     def directed(self, wanted: Samples) -> list[dict[str, Any]]:
@@ -382,6 +429,10 @@ class LabelPage:
             groups = self._groups[1]
         return [{**group, "images": _members_of(work, group)} for group in groups]
 
+    def set_aside(self, ids: list[str]) -> dict[str, Any]:
+        """Let all commands pass over these files, as for copies. Without any, bring back all such files."""
+        return self._reply(choosing.set_aside(self.work, ids))
+
     def _reply(self, said: str = "", **more: Any) -> dict[str, Any]:
         return {"said": said, "state": self.state(), **more}
 
@@ -410,7 +461,7 @@ class LabelPage:
 def _question(work: Labelling, wanted: Samples) -> tuple[Question, list[str]]:
     """Return what can be asked, and the ways to divide the folder."""
     known, pool = work.record.read(), work.pool
-    without = tuple(work.record.left_out())
+    without = tuple(work.record.choices().without)
     if not work.is_complete:
         return Question(None, without), []
     divided = samples_of(work.collection(pool), known.take(pool.rows))

@@ -43,6 +43,7 @@ from stopgrad.jobs.labelling.sampler import Question, SharesEstimate
 from stopgrad.jobs.tables import check_result
 from stopgrad.label_page.device_lock import DEVICE
 from stopgrad.label_page.process import Job, Step, reason_of
+from stopgrad.label_page.written import Written
 from stopgrad.labels.known import KnownLabels
 from stopgrad.labels.record import Record
 from stopgrad.runs.memory import trim_heap
@@ -73,9 +74,8 @@ class Background:
     def __init__(self, work: Labelling, out: Path) -> None:
         self.work, self.out = work, out
         self.failure: str | None = None
-        self.classified: dict[str, Any] | None = None
         self.improved: dict[str, Any] | None = None
-        self._classified_from: object = None
+        self._written = Written()
         self._folders = False
         self._cancel = Event()
         self._stop, self._retry, self._classify, self._improve = Event(), Event(), Event(), Event()
@@ -110,7 +110,7 @@ class Background:
 
         Once class ``folders`` are written, they are renewed with every table.
         """
-        self.classified, self._asked_for = None, self._two_classes()
+        self._asked_for = self._two_classes()
         self._folders = folders or (self._folders and self._classify.is_set())
         self._ask(self._classify)
 
@@ -158,14 +158,21 @@ class Background:
             "version": self._version,
             "failure": self.failure,
             "classifying": classifying,
-            "classified": self.classified,
+            "classified": None if classifying else self.classified,
             "improving": improving,
             "improved": self.improved,
         }
 
+    @property
+    def classified(self) -> dict[str, Any] | None:
+        """The results that were written last, also by a command or before a restart."""
+        with suppress(OSError, UsageError):  # the folder may have moved, or the table may have a fault
+            return self._written.files(self.work, self.out)
+        return None
+
     def is_outdated(self) -> bool:
-        """Whether the labels, the images or the run have changed since the table of classes was written."""
-        return self.classified is not None and self._classified_from != _basis(self.work)
+        """Whether the results would be different if they were written now."""
+        return self._written.is_outdated(self.work, self.out)
 
     def _run(self) -> None:
         torch.get_num_threads()  # or its first use would take over the single thread of a request
@@ -368,13 +375,12 @@ class Background:
 
     def _write_to(self, out: Path) -> None:
         work, title, asked_for = self.work, f"Writing {out.name}", self._asked_for
-        folders, basis = self._folders, _basis(work)
+        folders = self._folders
         given, self._task, self._step = work.inputs, title, None
         call = partial(_classified, given.run, out, given.data, labels=work.table, device=given.device)
         try:
             check_result(out)
-            others = beside(out, folders)
-            call = partial(call, **others, without=work.record.left_out())
+            call = partial(call, **beside(out, folders))
             if given.from_python:
                 with DEVICE.for_background():
                     result = call(model=given.module)
@@ -389,7 +395,7 @@ class Background:
             result["notes"].append(f"{self.out.name} was left as it is; the new classes are in {out.name}")
         # or else a button was pressed again, for other labels or outputs
         if self._asked_for is asked_for and self._folders == folders:
-            self._classified_from, self.classified = basis, result | {"shares_table": str(others["counts"])}
+            self._written.add_notes(self.work, self.out, result["notes"])
             self._classify.clear()
         self._task = EMBEDDING
         self.work.supply.refresh()
@@ -421,20 +427,6 @@ def _known(work: Labelling) -> KnownLabels | None:
         return work.record.read()
     except UsageError:  # the page says what is wrong with the table, and the user mends it
         return None
-
-
-def _basis(work: Labelling) -> object:
-    """Return what a table of classes depends on."""
-    known = _known(work)
-    labels = known and known.basis()
-    table = (audit := work.record.audit()) and audit.table
-    return (
-        work.folder.name,
-        work.watch.listing,
-        labels,
-        table and table.number,
-        known and work.record.left_out(),
-    )
 
 
 def _next_task(work: Labelling) -> Task | None:

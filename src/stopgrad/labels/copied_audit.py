@@ -1,20 +1,44 @@
 """Find the audit of a table that was copied or renamed without its hidden folder."""
 
-from collections.abc import Iterable, Mapping
+import shutil
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
 import numpy as np
 
+from stopgrad._utils.files import whole_file
 from stopgrad.classifiers.audit import Audit
-from stopgrad.data.labels.tracking.history import AUDIT_FILE
+from stopgrad.data.labels.tracking.history import AUDIT_FILE, LOTS
 from stopgrad.data.labels.tracking.lines import Line
+from stopgrad.data.labels.tracking.table import Table
 from stopgrad.errors import UsageError
 from stopgrad.labels.audit_file import AuditFiles
 from stopgrad.stored.answers import AUDITED
 
 FEWEST, PRESENT = 10, 0.9
 """Draws that identify an audit, and the share of its draws, up to the last shared one, that need a row."""
+
+
+def follow_audit(
+    table: Table | None, own: Callable[[], Audit | None], folders: Iterable[Path], files: AuditFiles
+) -> Path | None:
+    """Give a copied table the audit of its answers. Return its folder if it cannot be copied.
+
+    ``own`` reads the audit that the table has. Another is also sought in the ``folders`` of the project.
+    """
+    if table is None or not any(one.asked == AUDITED for one in table.read().lines.values()):
+        return None
+    places = [table.folder.parent, Path.cwd(), *folders]
+    if (found := folder_of_audit(table.read().lines, own(), places, files)) is None:
+        return None
+    with suppress(OSError):  # labels can be used where nothing can be written
+        for name in (LOTS, AUDIT_FILE) if table.tracked else ():
+            if (found / name).is_file():
+                with whole_file(table.folder / name) as temporary:
+                    shutil.copyfile(found / name, temporary)
+        return None if table.tracked else found
+    return found
 
 
 def folder_of_audit(

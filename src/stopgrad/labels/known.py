@@ -37,6 +37,7 @@ class KnownLabels:
         audit: that of the table, where it has been read; see `Record.audit`.
         levels: the columns that name samples, such as plate and well; "" where an image has no cell.
         of_folder: the classes of the subfolders or of metadata.csv, if the labels have begun with these.
+        contested: (N,), the images to which a second person gives another label; None without such answers.
     """
 
     labels: Labels
@@ -53,6 +54,7 @@ class KnownLabels:
     audit: Audit | None = None
     levels: dict[str, list[str]] = field(default_factory=dict)
     of_folder: Sequence[str] = ()
+    contested: Mask | None = None
 
     def added_to(self, earlier: Earlier | None, whatever_classes: bool = False) -> "KnownLabels":
         """Return the same on top of the labels of other images, unless these answer another question."""
@@ -135,6 +137,7 @@ class KnownLabels:
             later=self.later[rows],
             learned=self.learned[rows],
             inherited=self.inherited[rows],
+            contested=None if self.contested is None else self.contested[rows],
         )
 
 

@@ -34,6 +34,7 @@ class Layers:
         tables: each overrules the ones before it. The last is written.
         subfolders: whether the folder's own labels hold where no table has one.
         for_groups: further tables, of which only the groups hold.
+        compared: those of other people, whose labels are only compared with the first.
         origin: that of the last table, if it has none yet.
         missing: says which table one of them adds to, if that is not found.
     """
@@ -41,6 +42,7 @@ class Layers:
     tables: list[Table] = field(default_factory=list)
     subfolders: bool = False
     for_groups: list[Table] = field(default_factory=list)
+    compared: list[Table] = field(default_factory=list)
     origin: Origin | None = None
     notes: list[str] = field(default_factory=list)
     missing: str | None = None

@@ -4,6 +4,7 @@ import os
 import zipfile
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -11,9 +12,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from stopgrad._utils.files import whole_file
-from stopgrad.classifiers.labels import Mask, lots_of
+from stopgrad.classifiers.labels import RANDOM, Mask, lots_of
 from stopgrad.data.labels.tracking.content import Contents
 from stopgrad.data.labels.tracking.history import LOTS
+from stopgrad.data.labels.tracking.table import Table
 from stopgrad.errors import UsageError
 from stopgrad.stored.formats import check_npz, stamp_npz
 
@@ -86,3 +88,25 @@ def positions(wanted: Iterable[float], among: NDArray[np.float64] | NDArray[np.i
     counts = Counter(among.tolist())
     position = {value: at for at, value in enumerate(among.tolist()) if counts[value] == 1}
     return np.array([position.get(value, -1) for value in wanted], np.int64)
+
+
+def read_draw(tables: Sequence[Table], contents: Contents) -> Draw:
+    """Return the draw of the last table that has one."""
+    folders = [table.folder for table in tables if (table.folder / LOTS).is_file()]
+    renamed = {
+        line.name: contents.ids[row]
+        for placed in (table.read().placed for table in tables)
+        for row, lines in placed.lines.items()
+        for line in lines
+        if line in placed.moved
+    }
+    return Draw.read(folders[-1] if folders else None, contents, renamed)
+
+
+def keep_draw(draw: Draw, tables: Sequence[Table], contents: Contents) -> None:
+    """Note the images that a sample from elsewhere stands for, so that later ones can be told apart."""
+    for table in tables:
+        is_unknown = table.tracked and not (table.folder / LOTS).exists()
+        if is_unknown and any(line.asked == RANDOM for line in table.read().lines.values()):
+            with suppress(OSError):  # labels can be used where nothing can be written
+                draw.save(table.folder, contents)

@@ -1,58 +1,60 @@
 """The labels of a folder from all their sources. Rows are those of all its images; no vector is needed."""
 
 import copy
-import shutil
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from threading import RLock
+from typing import Any
 
 import numpy as np
-import torch
 
-from stopgrad._utils.files import whole_file
 from stopgrad._utils.locks import file_lock
 from stopgrad.classifiers.audit import Audit
 from stopgrad.classifiers.labels import (
-    AUDITED,
     CHOSEN,
     CONFIRMED,
     DIRECTED,
     RANDOM,
     RESERVED,
-    SKIPPED,
     Earlier,
     Entry,
-    Labels,
     Mask,
 )
-from stopgrad.data.files.storage import Place, resolved
+from stopgrad.data.files.storage import Place, exists, place_of, resolved
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.labels.folders.folder_tables import without_label_rasters
 from stopgrad.data.labels.in_memory.arrays import LabelsLike, is_in_memory
 from stopgrad.data.labels.interpreter import same
-from stopgrad.data.labels.label_kinds import check_repeats
+from stopgrad.data.labels.tracking.choices import Choices
 from stopgrad.data.labels.tracking.content import Contents
-from stopgrad.data.labels.tracking.history import AUDIT_FILE, LOTS, Origin
+from stopgrad.data.labels.tracking.history import LOTS, History
 from stopgrad.data.labels.tracking.lines import Line, class_name
-from stopgrad.data.labels.tracking.table import Conflict, Said, Scope, Table
-from stopgrad.data.labels.typed import class_key, is_doubt
+from stopgrad.data.labels.tracking.table import Said, Scope, Table
 from stopgrad.data.settings import NONE
 from stopgrad.data.sources import DataSettings
 from stopgrad.data.sources.in_memory import names_in_memory, without_own_labels
-from stopgrad.data.usual_names import counted, some
 from stopgrad.errors import UsageError
 from stopgrad.labels import sharing
+from stopgrad.labels.answers import Answering, means_unsure
 from stopgrad.labels.audit_file import AuditFiles
-from stopgrad.labels.copied_audit import folder_of_audit
+from stopgrad.labels.copied_audit import follow_audit
+from stopgrad.labels.copying import take_over
 from stopgrad.labels.defaults import Defaults, is_copy
 from stopgrad.labels.folder import Folder
-from stopgrad.labels.groups import add_groups_of_run, batches_in, groupings_of, levels_in, names_in
-from stopgrad.labels.known import KnownLabels, joined
-from stopgrad.labels.layers import Finder, Layers, columns_of
-from stopgrad.labels.lots import Draw
-from stopgrad.labels.places import Places, are_own, link_to
+from stopgrad.labels.groups import add_groups_of_run
+from stopgrad.labels.joining import (
+    about_open_questions,
+    current,
+    entries_of,
+    known_from,
+    merged,
+)
+from stopgrad.labels.known import KnownLabels
+from stopgrad.labels.layers import Finder, Layers
+from stopgrad.labels.lots import keep_draw, read_draw
+from stopgrad.labels.places import Places, are_own
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.runs.seen_labels import Learned
 from stopgrad.runs.whereabouts import keep_objects
@@ -102,11 +104,14 @@ class Record:
         add_groups_of_run(self.finder, self._layers)
         self._of_run = self.finder.said_by_the_run(self._layers)
         self._borrowed: Path | None = None
-        self._borrowed = self._follow_audit()
-        self._draw, self._draw_is_saved = self._read_draw(), False
-        self._keep_draw()
+        self._borrowed = follow_audit(self.top, self.audit, self._places.folders, self.audit_files)
+        self._draw, self._draw_is_saved = read_draw(self._layers.tables, self._contents), False
+        if own:
+            keep_draw(self._draw, self._layers.tables, self._contents)
         self._learned = self._learned_by(loaded)
         self._earlier: Earlier | None = None
+        self._earlier_choices = Choices()
+        self._earlier_order: Sequence[str] = ()
         self._whatever_classes = False
         self._threads = RLock()
         if writing:
@@ -141,12 +146,27 @@ class Record:
         with self._threads:
             said = [table.read() for table in (*self._layers.for_groups, *self._layers.tables)]
             if self._last is None or self._last[0] != said:
-                self._last = said, self._known().added_to(self._earlier, self._whatever_classes)
+                known = known_from(self.finder, self._layers, self._of_run, self._draw, self._learned)
+                self._last = said, known.added_to(self._earlier, self._whatever_classes)
             return self._last[1]
 
-    def add_to(self, earlier: Earlier, whatever_classes: bool = False) -> None:
-        """Let the labels add to those of other images; by default not if all classes differ."""
+    def add_to(
+        self, earlier: Earlier, choices: Choices, order: Sequence[str], whatever_classes: bool = False
+    ) -> None:
+        """Let the labels add to those of other images; by default not if all classes differ.
+
+        Their ``choices`` and the ``order`` of their classes hold until the table has its own.
+        """
+        self._earlier_choices, self._earlier_order = choices.for_other_images(), order
         self._earlier, self._whatever_classes, self._last = earlier, whatever_classes, None
+
+    def compare_with(self, name: str | Path) -> None:
+        """Add the table of another person. Its labels are not used, but those that differ are listed."""
+        if not exists(place := place_of(name)):
+            raise UsageError(f"--labels {name}: no such file")
+        self._layers.compared.append(table := self.finder.table(place, tracked=False))
+        self._layers.notes += table.read().notes
+        self._last = None
 
     def add_note(self, note: str) -> None:
         """Add to the notes of what is known."""
@@ -198,28 +218,16 @@ class Record:
             # a class whose labels all change may get another spelling
             others = [line.label for row, line in lines.items() if line.label and row not in changes]
             classes = dict.fromkeys(others + ([] if self._earlier is None else self._earlier.names.tolist()))
-            existing, spelled = {line.label for line in lines.values()}, {}
-            for row, (typed, asked) in changes.items():
-                if typed and not exactly and typed not in existing and self._is_doubt(typed, classes):
-                    typed, asked = "", SKIPPED
-                now = lines.get(row, Line("", ""))
-                label = typed if exactly or not typed or typed in existing else class_name(typed, classes)
-                is_drawn = asked in (RANDOM, SKIPPED) and self._draw.lots[row] < RESERVED
-                is_asked_again = now.asked == CONFIRMED and is_drawn  # blind, so its label was not shown
-                if now.label not in (before.get(row, ""), label) and not is_asked_again:
-                    name = self.ids[row]
-                    raise Conflict(f"Not saved: {name} has meanwhile been labelled '{now.label}' elsewhere.")
-                if label and now.label and not is_asked_again and not (exactly and asked == CONFIRMED):
-                    asked = now.asked  # a correction does not change how the image was picked
-                elif asked == RANDOM != now.asked and self._draw.lots[row] >= RESERVED and not exactly:
-                    raise UsageError(f"{self.ids[row]} is not in the random sample")
-                spelled[row] = Entry(label, asked)
-            history = said.history
-            if history.left_out:
+            answering = Answering(self.ids, lines, classes, self._draw, self.settings)
+            spelled, history = answering.entries(changes, before, exactly), said.history
+            if history.choices:
                 old = {row: line.label for row, line in lines.items()}
-                history.follow_left_out(old, old | {row: entry.label for row, entry in spelled.items()})
+                new = old | {row: entry.label for row, entry in spelled.items()}
+                history.choices = history.choices.followed(old, new)
             history.class_order = history.class_order if order is None else order
-            history.class_order = history.ordered([*classes, *(entry.label for entry in spelled.values())])
+            history.class_order = history.ordered(
+                [*classes, *(entry.label for entry in spelled.values())], self._earlier_order
+            )
             self._write(said, spelled, confirm=True)
         return spelled
 
@@ -235,19 +243,19 @@ class Record:
             order, others = self.class_order(), [name for name in labels.classes if name != old]
             if (name := new if new == old else class_name(new, others)) not in others:  # it keeps its key
                 order = [name if one == old else old if one == name else one for one in order]
-            if name not in labels.classes and self._is_doubt(name, others):
+            if name not in labels.classes and means_unsure(name, others, self.settings):
                 raise UsageError(f"A table would read '{name}' as unsure; choose another name.")
             return self.save(dict.fromkeys(rows, Entry(name)), dict.fromkeys(rows, old), order)
 
-    def _is_doubt(self, typed: str, classes: Iterable[str]) -> bool:
-        keys = set(map(class_key, classes))
-        return class_key(typed) not in keys and is_doubt(typed, keys, self.settings.label_kind == "classes")
+    def present_order(self) -> list[str]:
+        """Return the `class_order`, without saving it."""
+        history = self.top.read().history if self.top else History()
+        return history.ordered(self.read().labels.classes, self._earlier_order)
 
     def class_order(self) -> list[str]:
         """Return the classes in the order of the page's keys. One without labels keeps its place."""
         with self._threads:
-            classes, table = self.read().labels.classes, self._layers.tables[-1]
-            order = table.read().history.ordered(classes)
+            order, table = self.present_order(), self._layers.tables[-1]
             if order != table.read().history.class_order and self.path.exists():
                 with suppress(UsageError), table.changing() as said:  # else an edit could change the keys
                     said.history.class_order = order
@@ -288,17 +296,19 @@ class Record:
         """Return a `file_lock` for reading, continuing and saving the audit. Two at once would draw two."""
         return file_lock(self._layers.tables[-1].folder / "audit.lock")
 
-    def left_out(self) -> list[str]:
-        """Return the classes that the page leaves out of the shares, as long as two others remain."""
+    def choices(self, all_made: bool = False) -> Choices:
+        """Return the user's for the shares, or else the earlier classifier's, as far as they apply now."""
         with self._threads:
-            classes, names = self.read().labels.classes, self._said()[-1].history.left_out
-            present = [name for name in classes if name in names]
-            return present if len(classes) - len(present) > 1 else []
+            made = next(
+                filter(None, (said.choices for said in reversed(self._said()))), self._earlier_choices
+            )
+            return made if all_made else made.among(self.read().labels.classes)
 
-    def leave_out(self, classes: Iterable[str]) -> None:
-        """Keep the classes that are `left_out` with the table."""
+    def choose(self, **changes: Any) -> None:
+        """Change some of the `choices`, and keep them with the table."""
+        made = self.choices(all_made=True)
         with self._changing() as (said, _):
-            said.history.left_out = sorted(classes)
+            said.history.choices = replace(said.history.choices or made, **changes)
             if self.path.exists():
                 said.history.save(self._layers.tables[-1].folder)
             else:  # the history of a missing table is dropped
@@ -307,7 +317,7 @@ class Record:
     def disputed(self) -> dict[int, Entry]:
         """Return the page's answer for the rows that an editor has changed too. `save` brings it back."""
         with self._threads:
-            return _entries(self._said()[-1].disputed) if self.tables else {}
+            return entries_of(self._said()[-1].disputed) if self.tables else {}
 
     def keep_edits(self, rows: Iterable[int]) -> None:
         """Accept what the table has in these rows, if they are `disputed`."""
@@ -336,7 +346,7 @@ class Record:
 
         A table that has only other classes is about another question, and gets none.
         """
-        self._layers.notes += self._about_merge()
+        self._layers.notes += about_open_questions(self._layers.tables[-1], self.ids)
         self._last = None
         if self._layers.tables[-1].is_at(path):
             return self
@@ -349,13 +359,16 @@ class Record:
         other._layers.notes += self._layers.notes
         earlier = [one for one in self._layers.tables if one.read().lines and not one.is_at(path)]
         other._layers.for_groups += [*self._layers.for_groups, *earlier]
-        lines, classes = self._merged(self._said()), table.read().classes
+        lines = merged(self.finder, self._layers, [said.as_saved() for said in self._said()])
+        classes = table.read().classes
         related = not classes or any(same(line.label) in classes for line in lines.values())
         if (table.folder / LOTS).exists() or not (keep and related):
-            other._draw = other._read_draw()
+            other._draw = read_draw(other._layers.tables, self._contents)
         other._continued = self._continued if keep and related else set()
         if keep and related:
-            other._take_over(earlier, lines, self._layers.subfolders)
+            other._layers.subfolders |= self._layers.subfolders
+            with other._changing() as (said, _):
+                other._write(said, take_over(self.finder, other._layers, said, earlier, lines))
             begun = self.audit_files.read(table.folder)
             if not (begun and begun.table) and (audit := self.audit()) is not None:
                 other.save_audit(audit)
@@ -416,151 +429,11 @@ class Record:
         layers.notes += notes
         return layers
 
-    def _follow_audit(self) -> Path | None:
-        """Give a copied table the audit of its answers. Return its folder if it cannot be copied."""
-        if (table := self.top) is None or not any(
-            one.asked == AUDITED for one in table.read().lines.values()
-        ):
-            return None
-        places = [table.folder.parent, Path.cwd(), *self._places.folders]
-        if (found := folder_of_audit(table.read().lines, self.audit(), places, self.audit_files)) is None:
-            return None
-        with suppress(OSError):  # labels can be used where nothing can be written
-            for name in (LOTS, AUDIT_FILE) if table.tracked else ():
-                if (found / name).is_file():
-                    with whole_file(table.folder / name) as temporary:
-                        shutil.copyfile(found / name, temporary)
-            return None if table.tracked else found
-        return found
-
-    def _read_draw(self) -> Draw:
-        tables = [table for table in self._layers.tables if (table.folder / LOTS).is_file()]
-        renamed = {
-            line.name: self.ids[row]
-            for said in self._said()
-            for row, lines in said.placed.lines.items()
-            for line in lines
-            if line in said.placed.moved
-        }
-        return Draw.read(tables[-1].folder if tables else None, self._contents, renamed)
-
-    def _keep_draw(self) -> None:
-        """Note the images that a sample from elsewhere stands for, so that later ones can be told apart."""
-        for table in self._layers.tables:
-            is_unknown = self.own and table.tracked and not (table.folder / LOTS).exists()
-            if is_unknown and any(line.asked == RANDOM for line in table.read().lines.values()):
-                with suppress(OSError):  # labels can be used where nothing can be written
-                    self._draw.save(table.folder, self._contents)
-
     def _learned_by(self, loaded: LoadedRun | None) -> Learned | None:
         return None if loaded is None else Learned(loaded, self.settings, self.images.part)
 
     def _said(self) -> list[Said]:
         return [table.read() for table in self._layers.tables]
-
-    def _merged(self, tables: list[Said], overruled: list[int] | None = None) -> dict[int, Line]:
-        """Return each image's line. Those whose earlier label a table changes are added to ``overruled``."""
-        lines = dict(self.folder.lines) if self._layers.subfolders else {}
-        for said in tables:
-            if said.classes and _are_measured(lines) != _are_measured(said.lines):
-                lines = {}  # classes and measurements answer different questions
-            if not lines:
-                lines = {row: line for row, line in said.lines.items() if line.label or line.asked}
-                continue
-            earlier = {line.label for line in lines.values()}
-            spelling = {class_key(label): label for label in earlier}
-            for row, line in said.lines.items():
-                if not (line.label or line.asked):
-                    continue
-                below = lines[row].label if row in lines else ""
-                confirmed = line.key in said.history.confirmed
-                # older tables hold copies of the labels of subfolders; moving a file corrects such a label
-                outdated = line in said.placed.moved and not (line.asked or confirmed)
-                if below and (outdated or not line.label):
-                    continue
-                if below and same(below) != same(line.label) and overruled is not None:
-                    overruled.append(row)
-                is_exact = confirmed or line.label in earlier
-                usual = line.label if is_exact else spelling.get(class_key(line.label), line.label)
-                lines[row] = line if usual == line.label else line._replace(label=usual)
-        return lines
-
-    def _current(self, tables: list[Said], overruled: list[int] | None = None) -> dict[int, Line]:
-        """Do `_merged`. The page, which names classes, leaves out the measurements of other tables."""
-        lines = self._merged(tables, overruled)
-        if self.finder.scope.writing and _are_measured(lines) and not tables[-1].classes:
-            return {row: line for row, line in tables[-1].lines.items() if line.asked}
-        return lines
-
-    def _known(self) -> KnownLabels:
-        tables, count, overruled = self._said(), len(self.ids), list[int]()
-        lines = self._current(tables, overruled)
-        labels, values = Labels.of(lines, count), None
-        if _are_measured(lines):
-            values = np.full(count, np.nan)
-            values[list(lines)] = [np.nan if line.value is None else line.value for line in lines.values()]
-        elif self.settings.label_kind != "classes":
-            check_repeats([line.label for line in lines.values() if line.label and not line.asked], count)
-        groupings = groupings_of(
-            self.finder, self._layers, labels.index if values is None else np.full(count, -1)
-        )
-        batches = batches_in(self.finder, self._layers, self._of_run)
-        levels = levels_in(self.finder, self._layers, self._of_run)
-        learned = inherited = np.zeros(count, bool)
-        if self._learned is not None:
-            learned, inherited = self._learned.among(labels.known)
-        return KnownLabels(
-            labels=labels,
-            values=values,
-            question=next((said.question for said in tables if said.classes), ""),
-            groups=torch.from_numpy(joined(groupings, count)) if groupings else None,
-            group_names=list(map(names_in(groupings).get, range(count))) if groupings else None,
-            batches=list(map(batches.get, range(count))) if batches else None,
-            levels={level: [cells.get(row, "") for row in range(count)] for level, cells in levels.items()},
-            of_folder=tuple(self.finder.scope.classes) if self._layers.subfolders else (),
-            lots=self._draw.lots,
-            later=self._draw.later,
-            learned=learned,
-            inherited=inherited,
-            notes=tuple(dict.fromkeys(self._notes(tables, labels, overruled))),
-        )
-
-    def _notes(self, tables: list[Said], labels: Labels, overruled: list[int]) -> Iterator[str]:
-        yield from self._layers.notes
-        for said in tables:
-            yield from said.notes
-        is_reserved = self._draw.lots < RESERVED
-        if count := int((~labels.known & np.isin(labels.asked, (SKIPPED, RANDOM)) & is_reserved).sum()):
-            yield f"{counted(count, 'random image')} got no label; the figures leave out such images"
-        if overruled:
-            yield f"{self.path} overrules your other labels for {some(self.ids[row] for row in overruled)}"
-        if not self.finder.scope.writing:  # the page says it in its own way
-            yield from self._about_merge()
-        for earlier in self._layers.for_groups:
-            answered = [row for row, line in earlier.read().lines.items() if line.label and line.asked]
-            if not earlier.is_of_run and (count := int((~labels.known[answered]).sum())):
-                yield (
-                    f"{earlier.place} has {counted(count, 'label')} that {self.path} lacks; to add them, "
-                    "give these tables to --labels and --out of stopgrad label --suggest"
-                )
-
-    def _about_merge(self) -> Iterator[str]:
-        for table in self._layers.tables[-1:]:
-            if disputed := table.read().disputed:
-                yield (
-                    f"{self.path} and the page disagree about {some(self.ids[row] for row in disputed)}; the "
-                    "table is used as it is, until you choose in stopgrad label"
-                )
-            for old, new in table.read().history.renamed.items():
-                yield (
-                    f"'{old}' was renamed to '{new}' while more images got the old name; they are two "
-                    "classes, until you merge them in stopgrad label or in the table"
-                )
-            if restored := table.read().restored:
-                yield (
-                    f"{self.path} lacks the page's last answers for {some(self.ids[row] for row in restored)}"
-                    ", as an older copy would; they are used, unless you take them back in stopgrad label"
-                )
 
     @contextmanager
     def _changing(self) -> Iterator[tuple[Said, dict[int, Line]]]:
@@ -569,7 +442,7 @@ class Record:
         with self._threads:
             below = [other.read() for other in others]
             with table.changing() as said:
-                yield said, self._current([*below, said])
+                yield said, current(self.finder, self._layers, [*below, said])
             with suppress(OSError):  # the labels are saved, even if the run cannot be written
                 self._remember_written()
 
@@ -579,7 +452,7 @@ class Record:
             said.history.origin = replace(self._layers.origin)
         for other in others:
             if not other.is_file:  # the table must do without the program that has given these
-                given = {row: entry for row, entry in _entries(other.read().lines).items() if entry.label}
+                given = {row: entry for row, entry in entries_of(other.read().lines).items() if entry.label}
                 changes = {**{row: entry for row, entry in given.items() if row not in said.lines}, **changes}
                 named = filter(None, other.read().table.classes.values())  # a class may be called NA
                 said.history.origin.classes = sorted({*said.history.origin.classes, *named})
@@ -593,48 +466,3 @@ class Record:
         tables = (*self._layers.for_groups, *self._layers.tables[:-1])
         lines = (pair for one in tables if not one.is_of_run for pair in one.read().lines.items())
         return {row: line.group for row, line in lines if line.group}
-
-    def _take_over(self, earlier: list[Table], lines: dict[int, Line], subfolders: bool) -> None:
-        """Copy the lines of earlier tables where this one has no label."""
-        table = self._layers.tables[-1]
-        self._layers.subfolders |= subfolders
-        with self._changing() as (said, _):
-            origin = said.history.origin = replace(said.history.origin, subfolders=self._layers.subfolders)
-            for one in earlier:
-                _add_source(origin, one)
-                said.history.left_out = said.history.left_out or one.read().history.left_out
-            for one in self._layers.for_groups:
-                linked = (self._places.followed(link, table.folder) for link in origin.copied_from)
-                if one.is_file and not one.is_of_run and not any(map(one.is_at, linked)):
-                    origin.copied_from.append(link_to(one.place, table.folder))
-            copied, differing = {}, []
-            for row, line in lines.items():
-                present = said.lines[row].label if row in said.lines else ""
-                if present and line.label and same(present) != same(line.label):
-                    differing.append(self.ids[row])
-                is_of_table = bool(line.name) or line.value is not None
-                if not present and is_of_table and (line.label or line.asked == SKIPPED):
-                    copied[row] = Entry(line.label, line.asked)
-            if _are_measured(lines):
-                origin.kind = "measurements"
-            else:
-                origin.classes = sorted({*origin.classes, *(entry.label for entry in copied.values())} - {""})
-            self._write(said, copied)
-        if differing:
-            self._layers.notes.append(f"{self.path} overrules your other labels for {some(differing)}")
-
-
-def _add_source(origin: Origin, source: Table) -> None:
-    """Pass on how a table's labels are to be read."""
-    said = source.read()
-    origin.question, origin.columns = origin.question or said.question, origin.columns or columns_of(source)
-    if said.history.confirmed or "classes" in (source.settings.label_kind, said.history.origin.kind):
-        origin.kind = "classes"
-
-
-def _entries(lines: Mapping[int, Line]) -> dict[int, Entry]:
-    return {row: Entry(line.label, line.asked) for row, line in lines.items()}
-
-
-def _are_measured(lines: Mapping[int, Line]) -> bool:
-    return next((line.value is not None for line in lines.values() if line.label), False)

@@ -10,7 +10,7 @@ from stopgrad._utils.files import JsonObject
 from stopgrad._utils.percent import UNKNOWN, in_percent, share_text
 from stopgrad.data.usual_names import counted
 from stopgrad.report.batches import batch_table
-from stopgrad.report.conclusions import difference_table, found_table, noun_of, unit_of
+from stopgrad.report.conclusions import difference_table, found_table, noun_of, noun_of_unit, unit_of
 from stopgrad.report.figures.samples import condition_panels, share_panels, value_boxes
 from stopgrad.report.page import frame, panel, section
 from stopgrad.report.sections import note, table, text
@@ -54,6 +54,10 @@ class Content(NamedTuple):
     colours: Mapping[str, str]
     fields: Mapping[str, str] = {}
 
+    def noun(self, way: str) -> str:
+        """Return what a sample is called."""
+        return noun_of(way, {**self.result["counts"], **self.samples})
+
 
 def render(content: Content) -> str:
     """Return the whole page."""
@@ -63,7 +67,7 @@ def render(content: Content) -> str:
     sections = [
         *([section("result", "Result", _result(content))] if content.result["classes"] else []),
         *(
-            section(way.replace(" ", "-"), f"Each {noun_of(way)}", drawn)
+            section(way.replace(" ", "-"), f"Each {content.noun(way)}", drawn)
             for way, drawn in samples.items()
             if drawn
         ),
@@ -135,10 +139,12 @@ def _statements(result: JsonObject) -> dict[str, str]:
     if apart := result["new_groups"]:
         said["Images of a new group"] = f"{apart['text']} right, with each random image's group held out."
     if (apart := result["new_samples"]) and not (apart["by"] == "group" and result["new_groups"]):
-        said[f"Images of a new {apart['by']}"] = (
-            f"{apart['text']} right, without any label of their own {apart['by']}."
-        )
-    return said | {f"Compared by {noun_of(way)}": one["says"] for way, one in result["comparisons"].items()}
+        noun = noun_of(apart["by"], result["counts"])
+        said[f"Images of a new {noun}"] = f"{apart['text']} right, without any label of their own {noun}."
+    return said | {
+        f"Compared by {noun_of(way, result['counts'])}": one["says"]
+        for way, one in result["comparisons"].items()
+    }
 
 
 def _classes(content: Content) -> str:
@@ -179,8 +185,8 @@ def _shares(content: Content, way: str) -> str:
     if not classes:
         return ""
     reading = (
-        f"The share of each class among the images of each {noun_of(way)}{_without(result)}. The bars are "
-        f"95 % intervals, which include the classifier's errors. {NO_TEST} Each panel has its own scale. "
+        f"The share of each class among the images of each {content.noun(way)}{_without(result)}. The bars "
+        f"are 95 % intervals, which include the classifier's errors. {NO_TEST} Each panel has its own scale. "
         f"{SAVE}"
     )
     drawn = classes[: MOST_POINTS // len(content.samples) // len(samples)]
@@ -194,7 +200,8 @@ def _shares(content: Content, way: str) -> str:
     if len(samples) * len(classes) > MOST_CELLS:
         shown = f"The figures show {len(drawn):,} of {len(classes):,} classes. " * (drawn != classes)
         return page + note(f"{shown}stopgrad classify --counts writes all the numbers to a table.")
-    return f"{page}<details><summary>The numbers</summary>{_numbers(samples, way, classes)}</details>"
+    numbers = _numbers(samples, content.noun(way), classes)
+    return f"{page}<details><summary>The numbers</summary>{numbers}</details>"
 
 
 def _comparison(content: Content, way: str) -> str:
@@ -204,26 +211,28 @@ def _comparison(content: Content, way: str) -> str:
     classes = [name for name in _in_order(result) if any(name in one["classes"] for one in pooled.values())]
     page = f"<p>{escape(comparison['says'])}</p>"
     if any(comparison["samples"].values()):
-        reading = (
-            f"Each point is one {noun_of(comparison['unit'])}{_without(result)}, and each line their mean."
-        )
+        reading = f"Each point is one {noun_of_unit(comparison)}{_without(result)}, and each line their mean."
         figure = condition_panels(comparison["samples"], classes[:PANELS], _share, content.colours)
         page += panel("", figure, f"{reading} {SAVE}", width=720)
-    head, *rows = ([*map(escape, row)] for row in difference_table(noun_of(way), comparison)[:MOST_CELLS])
+    head, *rows = (
+        [*map(escape, row)] for row in difference_table(content.noun(way), comparison)[:MOST_CELLS]
+    )
     if rows:
         page += table(head, rows, range(2, len(head))) + note(
             f"The intervals hold together with a chance of 95 %{escape(unit_of(comparison))}. They "
             "include how the samples scatter, and the classifier's errors."
         )
     if len(pooled) * len(classes) <= MOST_CELLS:
-        numbers = _numbers({name or "(none)": one for name, one in pooled.items()}, way, classes)
-        title = f"All images of each {escape(noun_of(way))} together"
+        numbers = _numbers(
+            {name or "(none)": one for name, one in pooled.items()}, content.noun(way), classes
+        )
+        title = f"All images of each {escape(content.noun(way))} together"
         page += f"<details><summary>{title}</summary>{numbers}</details>"
     return page
 
 
-def _numbers(samples: JsonObject, way: str, classes: Sequence[str]) -> str:
-    head = [noun_of(way), "images", "labelled", *map(escape, classes)]
+def _numbers(samples: JsonObject, noun: str, classes: Sequence[str]) -> str:
+    head = [escape(noun), "images", "labelled", *map(escape, classes)]
     rows = [
         [escape(name), f"{one['images']:,}", f"{one['labels']:,}", *(_share(one, kind) for kind in classes)]
         for name, one in samples.items()
@@ -255,8 +264,8 @@ def _values(content: Content, way: str) -> str:
     if not 1 < len(samples) <= MOST_CELLS:
         return ""
     reading = (
-        f"The predicted values in each {noun_of(way)}: their median, quartiles, and 5th and 95th percentile. "
-        f"This is their spread, not an interval of the error. {SAVE}"
+        f"The predicted values in each {content.noun(way)}: their median, quartiles, and 5th and 95th "
+        f"percentile. This is their spread, not an interval of the error. {SAVE}"
     )
     return panel("", value_boxes(samples, content.result["question"] or "value"), reading, width=720)
 
@@ -288,6 +297,7 @@ def _accuracy(content: Content) -> str:
         "Images that are unlike all labelled ones": result["unfamiliar"],
         "Labels that the other labels contradict": result["doubtful"],
         "Images that were answered as unsure, and have a predicted class": result["unsure"],
+        "Labels that a second person disputes": result["disputed"],
         "Images of which the encoder has cut off content": result["cut_off"],
         "Images that could not be read, and are not counted": sum(
             not one["count"] for one in result["skipped"]

@@ -1,6 +1,12 @@
 """The tables on found images and on conditions, which the terminal and the report both show."""
 
+import re
+from collections.abc import Iterable, Mapping
+
 from stopgrad._utils.files import JsonObject
+from stopgrad.data.labels.samples import PARTS, PERSONS, TIMES
+
+SAMPLE = "sample"
 
 
 def found_table(found: JsonObject) -> list[list[str]]:
@@ -18,14 +24,31 @@ def difference_table(way: str, comparison: JsonObject) -> list[list[str]]:
 
 def unit_of(comparison: JsonObject) -> str:
     """Return the words that say what a sample is, if that is known."""
-    return f", with each {noun_of(comparison['unit'])} as one sample" if comparison["unit"] else ""
+    return f", with each {noun_of_unit(comparison)} as one sample" if comparison["unit"] else ""
 
 
-def noun_of(way: str) -> str:
-    """Return what a sample is called in a sentence, for a way to divide the images.
+def noun_of_unit(comparison: JsonObject) -> str:
+    """Return what the samples of a comparison are called."""
+    names = [name for own in comparison["samples"].values() for name in own]
+    noun = noun_of(comparison["unit"], {comparison["unit"]: names})
+    return "folder" if noun == SAMPLE != comparison["unit"] else noun
 
-    >>> noun_of("well"), noun_of("level1")
-    ('well', 'folder of level 1')
+
+def noun_of(way: str, ways: Mapping[str, Iterable[str]]) -> str:
+    """Return what a sample is called in a sentence, for one of the ``ways`` to divide the images.
+
+    Folders and groups are called as their names begin, if that is a usual word.
+
+    >>> ways = {"well": ["A1"], "level1": ["a", "b"], "level2": ["a/Slide 1"], "subfolder": ["a/Slide 1/x"]}
+    >>> [noun_of(way, ways) for way in ways]
+    ['well', 'folder of level 1', 'slide', 'sample']
     """
     kind = way.rstrip("0123456789")
+    if kind in ("subfolder", "level", "group"):
+        names = (name.rpartition("/")[2].casefold() for name in ways.get(way, ()) if name not in ("", "."))
+        words = {re.split(r"[\W\d_]", name)[0] for name in names}
+        if len(words) == 1 and (word := words.pop()) in (*PERSONS, *TIMES, *PARTS) and word not in ways:
+            return word
+    if way == "subfolder":
+        return "folder" if SAMPLE in ways else SAMPLE
     return way if kind == way else f"{kind.replace('level', 'folder')} of level {way.removeprefix(kind)}"

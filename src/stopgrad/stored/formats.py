@@ -63,6 +63,7 @@ TRAINING_SET = Format("training set of a fine-tuning", 1)
 LINEAGE = Format("lineage", 1)
 AUDITS = Format("audit", 1)
 CLASS_FOLDERS = Format("list of class folders", 2)
+RESULTS = Format("set of results", 1)
 SWEEP = Format("sweep", 1)
 CACHE = Format("cache", 3)
 

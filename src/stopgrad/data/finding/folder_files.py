@@ -27,6 +27,7 @@ from stopgrad.data.files.buckets.listing import Listing
 from stopgrad.data.files.caches.file_checks import Ints, read_cache
 from stopgrad.data.files.storage import Url
 from stopgrad.data.files.stores import Files
+from stopgrad.data.finding.set_aside import ARE_ASIDE, paths_aside
 from stopgrad.data.labels.tables import workbook
 from stopgrad.data.skipped import NO_IMAGES, Skipped
 from stopgrad.data.workers.parallel import in_parallel
@@ -83,6 +84,7 @@ def list_files(root: Path, every: bool) -> tuple[FileList, list[Skipped], tuple[
     skipped: list[Skipped] = []
     kinds: Counter[str] = Counter()
     suffixes = SUFFIXES | HEIC if reads_heic() else SUFFIXES
+    aside, passed = paths_aside(root), 0
     folders, seen = [""], {_identity(str(root), os.stat(root))}
     while folders:
         folder = folders.pop()
@@ -122,6 +124,8 @@ def list_files(root: Path, every: bool) -> tuple[FileList, list[Skipped], tuple[
                     folders.append(path)
             elif not stat.S_ISREG(info.st_mode):
                 continue
+            elif path in aside:
+                passed += 1
             elif is_image or (_may_be_dicom(suffix) and is_dicom(entry.path)):
                 paths.append(path)
                 size.append(info.st_size)
@@ -130,7 +134,7 @@ def list_files(root: Path, every: bool) -> tuple[FileList, list[Skipped], tuple[
                 tables.append(path)
             else:
                 kinds[suffix] += 1
-    skipped += _by_kind(kinds)
+    skipped += _by_kind(kinds) + [Skipped("images", ARE_ASIDE, passed)] * bool(passed)
     order = np.array(sorted(range(len(paths)), key=paths.__getitem__), dtype=np.int64)
     sizes, times = (np.array(column, dtype=np.int64)[order] for column in (size, changed))
     return FileList(Texts(paths[row] for row in order.tolist()), sizes, times), skipped, tuple(sorted(tables))

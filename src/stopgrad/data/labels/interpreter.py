@@ -17,6 +17,7 @@ from stopgrad.data.labels.label_kinds import (
     measured,
     reach_minus_one,
 )
+from stopgrad.data.labels.second_answers import Answers, about_repeated_rows, differ
 from stopgrad.data.labels.shapes.positions import Shape
 from stopgrad.data.labels.tables.match_files import MISSING
 from stopgrad.data.labels.typed import class_key, is_doubt, slips, usual_spellings
@@ -42,7 +43,8 @@ class Rows:
 
     Attributes:
         images: (N,), the image that each row is about, or `MISSING`.
-        cells: (N,) for each role: "label", "split", "group", "batch" or "asked".
+        cells: (N,) for each role: "label", "split", "group", "batch", "asked", or "second" for another
+            person's label.
         title: the heading of the labels.
         classes: the class of each cell that the source itself defines, as a data set names its numbers.
         answers: the images whose labels were typed into empty cells, so that they are no placeholders.
@@ -111,10 +113,11 @@ class LabelTable:
                 if not value:
                     if role == "label" and cell not in self.classes:
                         self.blank[image] = cell
-                elif same(column.setdefault(image, value)) != same(value) and role != "asked":
+                elif same(column.setdefault(image, value)) != same(value) and role not in ("asked", "second"):
                     raise UsageError(
                         f"line {rows.lines[at]}: {some([rows.names[at]])} has the {role} '{some([value])}', "
                         f"but '{some([column[image]])}' in an earlier row; keep one row for each image"
+                        + (about_repeated_rows(_repeated(rows, meant)) if role == "label" else "")
                     )
 
     def add_level(self, level: str, images: Iterable[int], cells: Sequence[str]) -> None:
@@ -175,6 +178,18 @@ class LabelTable:
         levels = {level: move(column) for level, column in self.levels.items()}
         measurements, blank = move(self.measurements), move(self.blank)
         return replace(self, columns=columns, levels=levels, measurements=measurements, blank=blank, keys={})
+
+
+def _repeated(rows: Rows, meant: Mapping[str, str]) -> list[Answers]:
+    """Return two labels of each image that has several rows, and different ones if there are any."""
+    first, answers = dict[int, str](), dict[int, Answers]()
+    for image, name, cell in zip(rows.images, rows.names, rows.cells["label"], strict=True):
+        if image == MISSING or not (label := meant.get(cell)):
+            continue
+        if image in first and (image not in answers or not differ(*answers[image][1:])):
+            answers[image] = name, first[image], label
+        first.setdefault(image, label)
+    return list(answers.values())
 
 
 def interpret(

@@ -1,20 +1,22 @@
 """What `classify` has found, as a table and as the entries of its result."""
 
 from collections import Counter
-from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 from typing import Any
 
+from stopgrad.data.labels.tracking.choices import Choices
 from stopgrad.data.tiles.store import map_columns_last
-from stopgrad.jobs.counts import samples_of
+from stopgrad.jobs.counts import samples_of, with_conditions
 from stopgrad.jobs.fitting import DOUBTFUL, FIGURES, UNFAMILIAR, UNREADABLE, UNSURE, Predictions, figure_notes
 from stopgrad.jobs.images import EmbeddedImages
 from stopgrad.jobs.model_metadata import ModelMetadata
 from stopgrad.labels.known import KnownLabels
 from stopgrad.report.colours import colours_of
 from stopgrad.stored.run import Run
+
+DISPUTED = "disputed"
 
 
 @dataclass
@@ -31,20 +33,21 @@ class Classification:
     replaced: Path | None = None
     is_lowered: bool = False
     """Whether a shift has cost the table confidence, or its intervals."""
-    order: Sequence[str] = ()
-    """The classes in the order of the page's keys, as far as it has given them any."""
-    left_out: Sequence[str] = ()
-    """The classes that the page leaves out of the shares."""
+    choices: Choices = field(default_factory=Choices)
+    """How the classes are counted: as the project has chosen, unless the call says otherwise."""
+    project: str = ""
+    """The `project_digest`, if the model was fitted to labels."""
 
     @cached_property
     def colours(self) -> dict[str, str]:
         """The colour of each class, sorted by name."""
-        return colours_of(self.predictions.model.classes, self.order)
+        return colours_of(self.predictions.model.classes, self.metadata.order)
 
     @cached_property
     def samples(self) -> dict[str, list[str]]:
         """The sample of each image, in each way that divides them."""
-        return samples_of(self.embedded, self.known, self.predictions.model.classes)
+        ways = samples_of(self.embedded, self.known, self.predictions.model.classes)
+        return with_conditions(ways, self.choices)
 
     @cached_property
     def table(self) -> dict[str, list[Any]]:
@@ -55,6 +58,8 @@ class Classification:
             table["flag"] = [
                 UNSURE if unsure else flag for unsure, flag in zip(is_unsure, table["flag"], strict=True)
             ]
+            for row in () if self.known.contested is None else self.known.contested.nonzero()[0]:
+                table["flag"][row] = DISPUTED
         if self.known is not None and any(groups := self.known.group_column()):
             table["group"] = [name or None for name in groups]  # in case the table is given back as labels
             names = [name or "" for name in self.known.group_names or ()]
@@ -93,6 +98,7 @@ class Classification:
             "unfamiliar": flags[UNFAMILIAR],
             "doubtful": flags[DOUBTFUL],
             "unsure": flags[UNSURE],
+            "disputed": flags[DISPUTED],
             "notes": list(dict.fromkeys([*about["notes"], *self.notes, *self.caveats])),
         }
 

@@ -15,6 +15,7 @@ from stopgrad.classifiers.conditions import FEWEST, Arm, difference
 from stopgrad.classifiers.sample_shares import SampleFigures, SampleShares
 from stopgrad.data.labels.samples import BATCH, CONDITIONS, GROUP, PERSONS, TIMES, level_columns
 from stopgrad.data.labels.tables.table_columns import heading
+from stopgrad.jobs.counts import CONDITION
 
 MOST = 12
 """Largest number of conditions that are compared."""
@@ -64,7 +65,7 @@ def comparisons(
     found, named = dict[str, Comparison](), {*CONDITIONS}
     if not named.isdisjoint(level_columns([heading(batch_column)])):
         named.add(BATCH)
-    for way in (*_NAMED, *_TOPS, "subfolder"):
+    for way in (CONDITION, *_NAMED, *_TOPS, "subfolder"):
         conditions = ways.get(way, [])
         names = sorted(set(conditions) - {""}, key=natural)
         if not 1 < len(names) <= MOST or _are_classes(names, classes):
@@ -72,7 +73,8 @@ def comparisons(
         if any(divide_alike(conditions, ways[other]) for other in found):
             continue
         unit = _unit(ways, way, classes)
-        if unit is None and way not in named and not any(map(_is_reference, names)):
+        are_samples = unit is None or divide_alike(conditions, ways[unit])
+        if are_samples and way not in named and not any(map(_is_reference, names)):
             continue  # these folders or batches are the samples themselves
         samples, parts = {name: dict[str, SampleFigures]() for name in names}, []
         if unit is not None:

@@ -1,5 +1,6 @@
 """Fit a classifier or a regression to labels, and save it in the run."""
 
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -21,11 +22,13 @@ from stopgrad.jobs.classifying._from_saved import from_saved
 from stopgrad.jobs.classifying._outputs import OutputFiles
 from stopgrad.jobs.classifying._own_tables import labels_name
 from stopgrad.jobs.classifying._read_only import unless_read_only
+from stopgrad.jobs.classifying._sets import project_digest
 from stopgrad.jobs.classifying._shift import report_unchecked
 from stopgrad.jobs.classifying._side_by_side import examples_of
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inference import inference_for
 from stopgrad.jobs.inputs import Inputs
+from stopgrad.jobs.labelling._watch import FolderWatch
 from stopgrad.jobs.model_files import FILE, SavedModel, encoder_digest
 from stopgrad.jobs.model_metadata import ModelMetadata, labels_digest, table_digest
 from stopgrad.jobs.reports import stop_scoring_subfolders
@@ -35,9 +38,17 @@ from stopgrad.labels.record import Record
 from stopgrad.stored.run import RunFolder
 
 
-def from_labels(inputs: Inputs, outputs: OutputFiles, classifier: str | Path | None) -> Classification:
-    """Fit a new model. Images without any label get the run's saved one."""
+def from_labels(
+    inputs: Inputs, outputs: OutputFiles, classifier: str | Path | None, second: Sequence[str | Path]
+) -> Classification:
+    """Fit a new model. Images without any label get the run's saved one.
+
+    The ``second`` tables are other people's, and are compared with the labels.
+    """
     source, record = ImageSource.labelled(inputs)
+    for table in second:
+        outputs.spare(table)
+        record.compare_with(table)
     notes = _renewed(inputs)[1] if not source.own and _names_run(classifier, inputs) else []
     result = _from_record(source, record, outputs, classifier)
     result.notes += notes
@@ -76,7 +87,11 @@ def _from_record(
     for table in record.tables:
         outputs.spare(table)
     check_batches(source, data, known)
-    metadata = ModelMetadata.of(source, known)
+    metadata, choices = ModelMetadata.of(source, known).as_chosen_in(record), record.choices()
+    project, images = "", folder_of(source.settings)
+    if outputs.any_are_wanted:
+        listing = FolderWatch(images if isinstance(images, Path) else None, ()).listing
+        project = project_digest(source.loaded.folder.path, listing, record)
     outputs.check_for(source)
     inference = inference_for(source)
     embedded, predictions = inference.fit(replace(known, audit=record.audit()))
@@ -104,12 +119,10 @@ def _from_record(
             f"this folder has its own labels; to apply the run's, add --classifier {quote(str(run))}"
         )
         file = file.with_stem(file.stem + source.suffix)
-    order = record.top.read().history.ordered(known.labels.classes) if record.top else ()
-    known = known.take(embedded.rows)
+    known, labels_of = known.take(embedded.rows), labels_name(record)
     return Classification(
-        embedded, predictions, metadata, file, notes, known, labels_name(record), order=order,
-        left_out=record.left_out() if record.top else (),
-    )  # fmt: skip
+        embedded, predictions, metadata, file, notes, known, labels_of, choices=choices, project=project
+    )
 
 
 def _has_usual_labels(source: ImageSource, record: Record) -> bool:
@@ -136,14 +149,26 @@ def _renewed(inputs: Inputs) -> tuple[SavedModel | None, list[str]]:
         return None, []
     try:
         source, record = ImageSource.labelled(home)
-        if not record.read().labels.classes or not (old is None or old.metadata.is_outdated(record)):
+        if not record.read().labels.classes:
             return None, []
+        if old is not None and not old.metadata.is_outdated(record):
+            return _as_chosen(old, record, file), []
         result = _from_record(source, record, OutputFiles.checked(None, None, None), None)
     except UsageError as error:
         return None, [f"changes to the run's labels are not used: {error}"]
     count = sum(label is not None for label in result.predictions.columns["label"])
     result.notes = [f"the classifier was fitted to the {count:,} labels that the run's images have now"]
     return keep(result), result.notes
+
+
+def _as_chosen(saved: SavedModel, record: Record, file: Path) -> SavedModel | None:
+    """Give a model the choices that were made for its labels since it was saved. None if there are none."""
+    then, now = saved.metadata, saved.metadata.as_chosen_in(record)
+    if then.run_labels != labels_digest(record) or (then.choices, then.order) == (now.choices, now.order):
+        return None
+    with unless_read_only("the classifier", []):
+        saved._replace(metadata=now).write(file, keep=False)
+    return saved._replace(metadata=now)
 
 
 def _stamps_of_labelled(source: ImageSource, known: KnownLabels) -> dict[str, bytes]:

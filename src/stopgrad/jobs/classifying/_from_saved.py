@@ -51,4 +51,5 @@ def from_saved(
         found.file,
         notes,
         is_lowered=found.remaining.shifted,
+        choices=metadata.choices.among(saved.model.classes),
     )

@@ -1,6 +1,7 @@
 """The files that `classify` writes. They are checked before any long work."""
 
-from contextlib import AbstractContextManager
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -8,22 +9,22 @@ from pathlib import Path
 from stopgrad._utils.extras import require
 from stopgrad._utils.paths import local_output
 from stopgrad._utils.progress import phase
-from stopgrad._utils.shell import quote
-from stopgrad.data.files.receipts import Receipt
 from stopgrad.data.files.storage import Place, check_writable, place_of, resolved
+from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.objects.store import Objects
 from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying._classification import Classification
 from stopgrad.jobs.classifying._geo_files import check_layers, write_layers
 from stopgrad.jobs.classifying._object_files import check_objects, write_objects
 from stopgrad.jobs.classifying._onnx import export_onnx
-from stopgrad.jobs.classifying._own_tables import CLASSES, OwnTables, files_beside, folders_beside
+from stopgrad.jobs.classifying._own_tables import CLASSES, OwnTables
 from stopgrad.jobs.classifying._report import report_of
+from stopgrad.jobs.classifying._sets import Shown, digest, mark_others, remember, shares_digest
 from stopgrad.jobs.classifying._unfinished import mark_beside, marked
 from stopgrad.jobs.classifying.class_folders import ClassFolders
 from stopgrad.jobs.classifying.class_maps import draw_scenes
 from stopgrad.jobs.classifying.map_folder import LAYERS, TABLES, MapFolder
-from stopgrad.jobs.counts import count_columns
+from stopgrad.jobs.counts import count_columns, found_columns
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.tables import check_result, replace_result, write_result
 from stopgrad.report.page import write_page
@@ -78,6 +79,11 @@ class OutputFiles:
         by_flag = {"--out": self.out, "--counts": self.counts}
         return {flag: place for flag, place in by_flag.items() if place is not None}
 
+    @property
+    def any_are_wanted(self) -> bool:
+        """Whether anything is written."""
+        return any(vars(self).values())
+
     def spare(self, labels: str | Place) -> None:
         """Raise `UsageError` if an output would replace this table of labels."""
         for flag, place in self._tables.items():
@@ -101,32 +107,27 @@ class OutputFiles:
         if isinstance(objects := source.images.part.store, Objects):
             check_objects(self.out, objects)
 
-    def as_a_set(self) -> AbstractContextManager[None]:
-        """Return a context in which the outputs are written. Earlier ones are marked until all are new."""
-        places = [self.out, self.counts, self.report, self.onnx and Path(self.onnx)]
-        local = [one for one in places if isinstance(one, Path)]
-        is_set = sum(map(bool, places)) + bool(self.folders) > 1
-        if self.folders is not None:
-            local.append(self.folders.place.resolve())
+    @contextmanager
+    def as_a_set(self, result: Classification) -> Iterator[None]:
+        """Context in which the outputs are written. Earlier ones are marked until all are new."""
+        places = {"out": self.out, "counts": self.counts, "report": self.report}
+        places["onnx"] = None if self.onnx is None else Path(self.onnx)
+        places["folders"] = self.folders and self.folders.place.resolve()
+        local = {flag: one for flag, one in places.items() if isinstance(one, Path)}
+        is_set = sum(map(bool, places.values())) > 1
         # A single file is replaced whole. One that is missing needs no mark.
-        return marked(
-            [mark_beside(one) for one in local if (is_set and one.exists()) or mark_beside(one).exists()]
+        marks = (
+            mark_beside(one)
+            for one in local.values()
+            if (is_set and one.exists()) or mark_beside(one).exists()
         )
-
-    def left_behind(self) -> list[str]:
-        """Return a note on the results that the page has written with the table, and that are not renewed."""
-        if not isinstance(self.out, Path) or not self.out.match(f"{CLASSES.stem}*{CLASSES.suffix}"):
-            return []
-        old = {flag: one for flag, one in files_beside(self.out).items() if Receipt(one).origin() is not None}
-        if (folders := folders_beside(self.out)).was_written():
-            old["folders"] = folders.place
-        new = {
-            resolved(one) for one in (self.counts, self.report, self.folders and self.folders.place) if one
-        }
-        flags = " ".join(
-            f"--{flag} {quote(str(one))}" for flag, one in old.items() if resolved(one) not in new
-        )
-        return [f"older results lie beside {self.out.name}; to renew them, run it with {flags}"] * bool(flags)
+        if not local:
+            yield
+            return
+        with marked(list(marks)):
+            result.notes += mark_others(local, shown := _shown_by(result))
+            yield
+            remember(local, shown)
 
     def write_tables(self, result: Classification) -> tuple[str | None, str | None]:
         """Write counts, table and maps. Return the place of the table, and the folder of the pictures."""
@@ -172,11 +173,23 @@ class OutputFiles:
         return str(self.onnx)
 
 
+def _shown_by(result: Classification) -> Shown:
+    table, folder = result.table, folder_of(result.embedded.source.settings)
+    return Shown(
+        subject=digest(folder and folder.name, result.labels_name),
+        classes=digest(table["id"], table.get("class") or table.get("value"), table["label"]),
+        shares=shares_digest(result.choices),
+        project=result.project,
+        images=len(table["id"]),
+        labels=sum(label is not None for label in table["label"]),
+    )
+
+
 def _write_counts(result: Classification, place: Place) -> None:
     if "class" in result.table:
         figures = result.predictions.figures
         columns = count_columns(figures["counts"], figures["shares"], result.table["class"], figures["sums"])
-        result.notes += write_result(place, columns)
+        result.notes += write_result(place, columns | found_columns(columns, figures.get("found")))
     else:
         result.notes.append(f"{place} was not written: measurements have no classes to count")
 
@@ -186,7 +199,11 @@ def _write_table(result: Classification, out: Place) -> Place:
     if out.suffix.lower() in LAYERS:
         with phase("Writing the map", kept=False):
             out, notes = write_layers(
-                out, result.embedded.part, result.table, result.predictions.model.classes, result.order
+                out,
+                result.embedded.part,
+                result.table,
+                result.predictions.model.classes,
+                result.metadata.order,
             )
     else:
         if notes := write_result(out, result.whole_table):

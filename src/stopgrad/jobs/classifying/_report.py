@@ -51,7 +51,8 @@ def report_of(result: Classification) -> str:
     caveats = result.caveats + (
         [untested_note(model)] if is_untested(model) and not entries["fitted"] else []
     )
-    methods = " ".join(_methods(result, entries, " and ".join(map(noun_of, samples)), cited))
+    nouns = (noun_of(way, {**entries["counts"], **samples}) for way in samples)
+    methods = " ".join(_methods(result, entries, " and ".join(nouns), cited))
     name = last_name(path_of(settings) or settings.name)
     if settings.name.partition(":")[0] == PYTHON:
         name = "Images from Python"
@@ -211,8 +212,9 @@ def _about_figures(entries: Mapping[str, Any], way: str, cited: Citations) -> It
         )
     for name, comparison in entries["comparisons"].items():
         if comparison["differences"]:
+            noun = noun_of(name, entries["counts"])
             yield (
-                f"Mean shares were compared by {noun_of(name)}{unit_of(comparison)}, with Student's t "
+                f"Mean shares were compared by {noun}{unit_of(comparison)}, with Student's t "
                 "for unequal variances and the smaller condition's degrees of freedom. The intervals have "
                 "Bonferroni's correction, and were widened for errors of the classifier that the samples of "
                 "a condition may share."

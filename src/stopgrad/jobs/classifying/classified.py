@@ -69,6 +69,8 @@ class Classified(TableResult):
     doubtful: int
     unsure: int
     """Number of images that were skipped, or answered with a doubt such as "unsure" or "ring?"."""
+    disputed: int
+    """Number of images to which a second person gives another label."""
     cut_off: int
     """Number of images without a label of which the encoder has cut off content."""
     fitted: bool

@@ -15,7 +15,7 @@ from stopgrad.jobs.classifying._from_labels import from_classifier, from_labels,
 from stopgrad.jobs.classifying._guesses import flag_cut_off, note_wrong_guesses
 from stopgrad.jobs.classifying._outputs import OutputFiles
 from stopgrad.jobs.classifying.classified import Classified
-from stopgrad.jobs.classifying.shares import Sums, add_shares, names_of
+from stopgrad.jobs.classifying.shares import Sums, add_shares
 from stopgrad.jobs.inputs import Data, Inputs, data_changes, job
 
 
@@ -25,9 +25,9 @@ def classify(
     classifier: str | Path | None = None, onnx: str | Path | None = None, device: str = "auto",
     quiet: bool = False, tile: int | None = None, counts: str | Path | None = None,
     model: nn.Module | None = None, exact: bool = False, batch: str | int | None = None, align: bool = False,
-    without: str | Sequence[str] = (), report: str | Path | None = None, folders: str | Path | None = None,
-    link: bool = False, objects: str | Path | None = None,
-    sums: Sums = None,
+    without: str | Sequence[str] | None = None, report: str | Path | None = None,
+    folders: str | Path | None = None, link: bool = False, objects: str | Path | None = None,
+    sums: Sums = None, second: str | Path | Sequence[str | Path] = (),
 ) -> Classified:  # fmt: skip
     """Give every image a class, from however few labels. Measurements get a regression.
 
@@ -57,13 +57,16 @@ def classify(
         align: adjust the saved classifier to shifted images, and save the result beside it. This assumes that
             all classes occur, in roughly the old shares. No labels are read.
         without: classes, such as "empty", that the shares of the samples leave out; by default those that
-            the labelling page leaves out for these labels.
+            the labelling page leaves out. An empty list counts all.
         report: an .html file for a report of the result, with pictures of the classes and the methods.
         folders: a new folder, in which each class gets a subfolder with copies of its images. A later call
             brings it up to date.
         link: put symbolic links there, in place of copies.
         objects: masks, boxes or points, as for `adapt`; by default the run's.
-        sums: classes that also count together, such as ``{"infected": ["ring", "schizont"]}``.
+        sums: classes that also count together, such as ``{"infected": ["ring", "schizont"]}``; by default
+            the sums that were made in the labelling page.
+        second: the table of another person, or several. Images on which it disagrees with the labels are
+            listed, and get the flag "disputed".
 
     Returns:
         The figures, such as ``accuracy`` and ``classes``, and the ``table`` with a row for each image.
@@ -86,24 +89,26 @@ def classify(
             outputs.spare(labels)
 
         if classifier is None or labels is not None or str(classifier) == NONE:
-            result = from_labels(inputs, outputs, classifier)
+            result = from_labels(
+                inputs, outputs, classifier, [second] if isinstance(second, str | Path) else second
+            )
+        elif second:
+            raise UsageError("second: a saved classifier reads no labels to compare with; add labels=...")
         else:
             result = from_classifier(Path(classifier), inputs, outputs, align)
         embedded, predictions, known = result.embedded, result.predictions, result.known
         flag_cut_off(embedded, predictions)
         note_wrong_guesses(result)
         compare_batches(embedded, predictions, known, result.notes)
-        without = names_of(without) or result.left_out
         add_shares(result, without, sums, however_many=bool(counts or sums or outputs.report))
 
         if predictions.is_new:
             keep(result)
-        with outputs.as_a_set():
+        with outputs.as_a_set(result):
             written = {"folders": outputs.write_folders(result)}  # first, since they may hold the others
             table, maps = outputs.write_tables(result)
             written["report"] = outputs.write_report(result)
             exported = outputs.write_onnx(result)
-        result.notes += outputs.left_behind()
     return Classified(result.entries(table, exported, maps) | written, result.table)
 
 

@@ -7,6 +7,7 @@ from typing import Any
 
 import numpy as np
 import torch
+from numpy.typing import NDArray
 
 from stopgrad.classifiers.calibration import probabilities
 from stopgrad.classifiers.labels import Ints, Labels
@@ -22,11 +23,11 @@ from stopgrad.classifiers.sample_shares import (
     shares_without_labels,
     unknown_among,
 )
-from stopgrad.classifiers.trust import are_classes, in_new_samples
+from stopgrad.classifiers.trust import Interval, are_classes, in_new_samples, share_of
 from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying._classification import Classification
 from stopgrad.jobs.classifying._conditions import comparisons
-from stopgrad.jobs.counts import ALL, Counts, Shares, count_parts
+from stopgrad.jobs.counts import ALL, Counts, Shares, count_parts, main_way
 from stopgrad.jobs.fitting import UNFAMILIAR, Predictions
 from stopgrad.labels.known import KnownLabels
 
@@ -34,16 +35,25 @@ Sums = Mapping[str, str | Sequence[str]] | None
 
 UNASKED, CELLS = 20_000, 10_000_000
 """Most shares of one kind of sample, and most images times classes, unless the user asks for the shares."""
+FEW_SAMPLES = 200
+"""Most samples that narrow the whole folder. The rounding of many small ones would add up."""
 
 
-def add_shares(result: Classification, without: str | Sequence[str], sums: Sums, however_many: bool) -> None:
-    """Add the counts and the shares of the samples to the figures, and the comparison of any conditions."""
+def add_shares(
+    result: Classification, without: str | Sequence[str] | None, sums: Sums, however_many: bool
+) -> None:
+    """Add the counts and the shares of the samples to the figures, and the comparison of any conditions.
+
+    ``without`` and ``sums`` replace the project's choices, unless they are None.
+    """
     predictions, known = result.predictions, result.known
     classes, counts, shares = predictions.model.classes, Counts(), Shares()
-    without = names_of(without)
+    without = result.choices.without if without is None else names_of(without)
     if not classes and (without or sums):
         raise UsageError(f"--{'without' if without else 'sum'}: is for classes, but these are measurements")
-    members = _members(sums, classes, without)
+    chosen = replace(result.choices, without=without)
+    members = chosen.among(classes).sums if sums is None else members_of(sums, classes, without)
+    result.choices = replace(chosen, sums=members)
     figures = predictions.figures
     figures.update(
         counts=counts, shares=shares, without=without, new_samples=None, comparisons={}, sums=members
@@ -55,7 +65,7 @@ def add_shares(result: Classification, without: str | Sequence[str], sums: Sums,
     @cache
     def shares_in(parts: tuple[str, ...]) -> dict[str, SampleFigures]:
         names, samples = numbered(parts)
-        labels, found = estimated(predictions, known, names, samples, without)
+        labels, found = estimated(predictions, known, names, samples, without, result.samples)
         return found.named(labels, samples, names, members)
 
     ways = {ALL: [""] * len(result.embedded.ids), **result.samples}
@@ -63,10 +73,18 @@ def add_shares(result: Classification, without: str | Sequence[str], sums: Sums,
         names, samples = numbered(parts)
         if way != ALL:
             counts[way] = count_parts(parts, column, classes, members)
-        if however_many or without or len(classes) <= min(UNASKED / len(names), CELLS / len(samples)):
+        if (
+            however_many
+            or without
+            or members
+            or len(classes) <= min(UNASKED / len(names), CELLS / len(samples))
+        ):
             shares[way] = shares_in(tuple(parts))
         if known is not None and way in ("scene", "subfolder") and not figures["new_samples"]:
             figures["new_samples"] = _in_new_samples(predictions, known, samples, way)
+    if ALL in shares and not without and all(one["share"] for one in figures["classes"]):
+        for one in figures["classes"]:  # the samples may have narrowed it
+            one["share"] = share_of(Interval(*shares[ALL][""]["classes"][one["name"]].values()))
     if len(shares) == len(ways):
         batch = result.embedded.source.settings.batch_column or ""
         is_counted = [name not in without for name in column]
@@ -77,7 +95,7 @@ def add_shares(result: Classification, without: str | Sequence[str], sums: Sums,
         figures["found"] = predictions.checking.found(members)
 
 
-def _members(sums: Sums, classes: Sequence[str], without: Sequence[str]) -> dict[str, list[str]]:
+def members_of(sums: Sums, classes: Sequence[str], without: Sequence[str]) -> dict[str, list[str]]:
     """Return the classes of each sum. A text lists them with commas, which their names may have too."""
     members = {}
     for name, given in (sums or {}).items():
@@ -119,9 +137,41 @@ def _in_new_samples(
 
 def estimated(
     predictions: Predictions, known: KnownLabels | None, names: Sequence[str], samples: Ints,
+    without: Sequence[str], ways: Mapping[str, Sequence[str]],
+) -> tuple[Labels, SampleShares]:  # fmt: skip
+    """Return the labels as they count for the `numbered` samples, and the shares in these.
+
+    The whole folder also learns from the samples in the first of the ``ways`` to divide it.
+    """
+    labels, found = _estimated(predictions, known, names, samples, without)
+    if len(names) == 1 and (parts := ways.get(main_way(ways))) and len(set(parts)) <= FEW_SAMPLES:
+        names, samples = numbered(parts)
+        sizes = np.bincount(samples, [name not in without for name in predictions.columns["class"]])
+        found = within_samples(found, _estimated(predictions, known, names, samples, without)[1], sizes)
+    return labels, found
+
+
+def within_samples(whole: SampleShares, parts: SampleShares, sizes: NDArray[np.number]) -> SampleShares:
+    """Return the shares (1, T) of a folder, with no interval that is wider than those of all its ``parts``.
+
+    A folder's share is the mean of its samples', by their ``sizes`` (G,). So such an interval is replaced by
+    the mean of theirs, which holds even if all of them err the same way.
+    """
+    if not sizes.any():
+        return whole
+    value, low, high = (one[sizes > 0] for one in parts)
+    is_wider = whole.high - whole.low > (high - low).max(0) + 1e-9
+    if not is_wider.any():
+        return whole
+    value, low, high = (np.average(one, 0, sizes[sizes > 0])[None] for one in (value, low, high))
+    low, high = np.where(is_wider, low, whole.low), np.where(is_wider, high, whole.high)
+    return SampleShares(value, np.minimum(low, value), np.maximum(high, value))
+
+
+def _estimated(
+    predictions: Predictions, known: KnownLabels | None, names: Sequence[str], samples: Ints,
     without: Sequence[str],
 ) -> tuple[Labels, SampleShares]:  # fmt: skip
-    """Return the labels as they count for the `numbered` samples, and the shares in these."""
     model, columns = predictions.model, predictions.columns
     counted, unknown = counted_classes(model.classes, without), unknown_among(names)
     no_labels = replace(Labels.of({}, len(samples)), classes=tuple(model.classes))

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from stopgrad.classifiers.audit import Audit
-from stopgrad.classifiers.checking import AUDIT, CHECK, DONE, Checking, has_enough
+from stopgrad.classifiers.checking import AUDIT, CHECK, DONE, Checking, Recall, has_enough
 from stopgrad.classifiers.labels import Ints, Labels
 from stopgrad.classifiers.trust import ClassFigures
 from stopgrad.jobs.labelling.checks import Forecast, save_draws
@@ -86,6 +86,11 @@ class Checker:
     def figures(self) -> dict[str, Any]:
         """Return the ``stage``, and as much of the `TableFigures` as is known."""
         return self._now().figures
+
+    def found(self) -> dict[str, Recall] | None:
+        """Do `Checking.found` for the project's sums, as far as the present fit tells."""
+        checking, _, _, has_shares = self._now()
+        return checking.found(self._record.choices().sums) if checking and has_shares else None
 
     def with_shares(self, classes: list[ClassFigures]) -> list[ClassFigures]:
         """Do `Checking.with_shares`. There are no shares while they wait for a fit."""

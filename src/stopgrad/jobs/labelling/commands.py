@@ -55,7 +55,9 @@ def beside(table: Path, has_folders: bool) -> dict[str, Any]:
 
 def classify_command(work: Labelling, out: Path) -> str:
     """Return the command that writes the results for these images and labels."""
-    flags = [*beside(out, False).items(), *(("without", name) for name in work.record.left_out())]
+    choices = work.record.choices()
+    flags = [*beside(out, False).items(), *(("without", name) for name in choices.without)]
+    flags += [("sum", f"{name}={','.join(members)}") for name, members in choices.sums.items()]
     command = _command(work, "classify", work.inputs.run, work.inputs.data, out)
     return " ".join([command, *(f"--{flag} {quote(str(value))}" for flag, value in flags)])
 

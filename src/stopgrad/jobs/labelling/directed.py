@@ -32,13 +32,13 @@ def next_directed(
     if (by := by or main_way(ways)) not in ways:
         raise UsageError(f"--by {by}: these images have no such samples; choose from {', '.join(ways)}")
     names, samples = numbered(ways[by])
-    labels, shares = estimated(predictions, known, names, samples, left_out := names_of(without))
+    labels, shares = estimated(predictions, known, names, samples, left_out := names_of(without), ways)
     rows = draw_directed(labels, known.lots, samples, shares, count)
     sizes = Counter(
         own for own, name in zip(ways[by], predictions.columns["class"], strict=True) if name not in left_out
     )
     return (
         embedded.rows[rows].tolist(),
-        {by: shares.named(labels, samples, names)},
+        {by: shares.named(labels, samples, names, record.choices().sums)},
         {own: sizes[own] for own in names},
     )

@@ -92,7 +92,9 @@ class Editor:
             return {
                 "revision": self._revision,
                 "classes": [name if name in present else "" for name in order],
-                "without": work.record.left_out(),
+                "without": (choices := work.record.choices()).without,
+                "sums": list(choices.sums.items()),  # a list keeps their order
+                "conditions": {"by": choices.by, "named": list(choices.conditions.items())},
                 "undo": _last(self._done),
                 "redo": _last(self._undone),
                 "skipped": int((~labels.known & (labels.asked == SKIPPED)).sum()),

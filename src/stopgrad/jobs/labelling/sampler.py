@@ -83,6 +83,6 @@ class Sampler:
         return [Offer(row, DIRECTED) for row in last.rows if is_open[row]][:ROUND] if last else []
 
     def _audit(self) -> object:
-        """Return what the shares take from the audit, beside its answers."""
-        audit = self._record.audit()
-        return audit and (audit.accuracy, audit.find, audit.table and audit.table.number)
+        """Return what the shares take from the audit, beside its answers, and the sums."""
+        audit, sums = self._record.audit(), self._record.choices().sums
+        return audit and (audit.accuracy, audit.find, audit.table and audit.table.number), sums

@@ -115,6 +115,7 @@ def suggest(
         work = Labelling(replace(inputs, labels=path), record, source)
         known, figures = record.read(), None
         work.update_report()
+        without = without or record.choices().without
         aimed, shares = next_directed(source, record, directed, by, without)[:2] if directed else ([], None)
         if audit is not None and can_check(known):
             rows, figures = next_checks(source, record, audit, count)

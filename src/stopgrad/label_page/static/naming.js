@@ -4,7 +4,7 @@ import { button, hint, link, named, number, redraw, write } from "./elements.js"
 import { pageAddress, store } from "./store.js";
 
 const DIGITS = [..."1234567890"];
-const UNSURE = ["unsure", "not sure"];
+const unsure = new Set(["unsure", "not sure"]); // and each other text that the server has read so
 /** The ms within which a character after a digit continues a name, as in "4 lobes", "2+" or "3a". Nobody judges a new image so fast. */
 const CONTINUED = [[/ /, 2000], [/[-+.,/]/, 800], [/\p{L}/u, 450]];
 
@@ -34,7 +34,7 @@ function meaningsOf(text) {
   if (ranks[0].length || ranks[1].length) return found;
   // these come last, so that Enter never takes “type I” for “type II”
   const near = store.classes.filter((name) => !ranks.flat().includes(name) && isNear(typed, folded(name))).map((label) => ({ label, isNear: true }));
-  return [...found, UNSURE.includes(typed) ? { label: "" } : { label: text.trim(), isNew: true }, ...near];
+  return [...found, unsure.has(typed) ? { label: "" } : { label: text.trim(), isNew: true }, ...near];
 }
 
 export class Naming {
@@ -66,6 +66,8 @@ export class Naming {
     if (this.field.value !== text) this.field.value = text;
     this.#chosen = undefined;
     this.draw();
+    if (!meaningsOf(text).some(({ isNew }) => isNew)) return;
+    store.get("is_unsure", { name: text }).then((isUnsure) => isUnsure && unsure.add(folded(text)) && this.draw(), () => {});
   }
 
   #keyInField(event) {

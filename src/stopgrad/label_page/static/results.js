@@ -11,9 +11,9 @@ const table = (head, rows) => make("table", {}, make("thead", {}, row("th", ...h
 const cell = (estimate) => estimate?.cell ?? "?";
 const nameOf = (file) => file.split(/[\\/]/).pop();
 
-/** With classes that are left out, the shares are those of the table below. */
-function classesOf({ classes, confusions }) {
-  const columns = [...(store.state.without.length ? [] : ["share"]), "recall"].filter((column) => classes.some((one) => cell(one[column]) !== "?"));
+/** With samples, or with classes that are left out, the shares are those of the table below. */
+function classesOf({ classes, confusions }, hasShares) {
+  const columns = [...(hasShares ? ["share"] : []), "recall"].filter((column) => classes.some((one) => cell(one[column]) !== "?"));
   const rows = classes.map((one) => [named(one.name), link(number(one.labels), pageAddress("review", { name: one.name })), ...columns.map((column) => cell(one[column]))]);
   const mistakes = confusions.slice(0, CONFUSIONS).map((one) => `${one.label} taken for ${one.predicted} (${one.images})`);
   return [
@@ -97,22 +97,25 @@ export class Results {
   }
 
   draw() {
-    const { classifying, classified, outdated, without } = store.state, isWritten = classified && !outdated && !classifying;
+    const { classifying, classified, outdated, without } = store.state, isWritten = classified && !outdated;
     this.shares.draw();
     Object.assign(this.write, { disabled: store.classes.length < 2, className: isWritten ? "" : "main" });
     write(this.write.words, classified ? "Write the results again" : "Write the results");
-    if (classified?.folders) Object.assign(this.folders, { checked: true, disabled: true }); // they are renewed with every table
+    if (!classifying) this.folders.disabled = Boolean(classified?.folders); // they are renewed with every table
+    this.folders.checked ||= this.folders.disabled;
     redraw(this.written, [classifying, classified, outdated], () => {
       if (classifying) return [make("p", {}, "The results are being written. Keep stopgrad running.")];
-      if (outdated) return [make("p", { className: "wrong" }, `The labels, the images or the encoder have changed since ${nameOf(classified.out)} was written.`)];
-      return classified ? filesOf(classified) : [];
+      if (!classified) return [];
+      const name = nameOf(classified.out), changed = `Labels, choices, images or the encoder have changed since ${name} and its report were written.`;
+      return outdated ? [make("p", { className: "wrong" }, classified.is_whole ? changed : `Not all results that go with ${name} are there and current.`)] : filesOf(classified);
     });
     this.improving.element.hidden = !store.summary;
     if (!store.summary) return;
     const { classes, confusions, headline, command, out } = store.summary, said = statements();
     write(this.about, store.classes.length < 2 ? "First label images of two classes." : `This gives every image a class, and writes ${out}, the shares and a report as one set.`);
     redraw(this.accuracy, [said, headline], () => accuracyOf(said, store.summary));
-    redraw(this.classes, [classes, confusions, without, store.state.classes], () => classesOf(store.summary));
+    const hasShares = !without.length && this.shares.shown?.ways.length === 1;
+    redraw(this.classes, [classes, confusions, hasShares, store.state.classes], () => classesOf(store.summary, hasShares));
     // lines break between words, not after a flag's dashes
     redraw(this.command, command, () => command.split(/(?<= )/).map((textContent) => make("span", { textContent })));
     this.improving.draw();

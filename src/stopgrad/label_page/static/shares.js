@@ -1,11 +1,13 @@
 // The share of each class in each sample, with its interval.
 import { make } from "../page.js";
+import { Conditions, Sums } from "./choices.js";
 import { buttons, link, named, number, redraw, write } from "./elements.js";
 import { pageAddress, store } from "./store.js";
 
 const ROWS = 200; // of more samples, those with the widest intervals are shown
 const WAYS = { all: "whole folder" };
 const COLUMN = 112, BEFORE = 360; // px of a class, and of the columns before the classes
+const BOUNDS = [["Found in the whole folder, at least", ({ text }) => text], ["Images that may be missing, at most", ({ missing }) => number(missing)]];
 
 /** What a sample is, as it was last chosen in this tab. The random draws follow it. */
 export const sampleKind = () => ({ by: store.kept("shares")?.by ?? null });
@@ -21,23 +23,29 @@ function cell(name, { classes, shown }) {
 }
 
 /** Classes that do not fit side by side get a second table below, so that none is beyond the edge. */
-function tablesOf({ by, samples, texts, counted }, across) {
+function tablesOf({ by, noun, samples, texts, counted, found = [] }, across) {
   const all = texts.map(([name, shown]) => [name, { ...samples[name], shown }]);
-  const classes = store.classes.filter((name) => all.some(([, one]) => Object.hasOwn(one.classes, name)));
+  const sums = store.state.sums.map(([name]) => name), bounds = new Map(found);
+  const classes = [...store.classes, ...sums].filter((name) => all.some(([, one]) => Object.hasOwn(one.classes, name)));
   if (all.length > ROWS) all.sort(([, a], [, b]) => widest(b) - widest(a));
   const parts = Math.ceil(classes.length / across), size = Math.ceil(classes.length / parts), isPart = store.state.without.length > 0;
   const caption = () => (all.length > ROWS ? [make("caption", { textContent: `The ${ROWS} least certain of ${number(all.length)} samples` })] : []);
   return Array.from({ length: parts }, (_, part) => classes.slice(part * size, (part + 1) * size)).map((some) => make(
     "table", {}, ...caption(),
-    make("thead", {}, make("tr", {}, ...[WAYS[by] ?? by, "images", "labels", ...(isPart ? ["counted"] : []), ...some.map(named)].map((one) => make("th", {}, one)))),
+    make("thead", {}, make("tr", {}, ...[WAYS[by] ?? noun, "images", "labels", ...(isPart ? ["counted"] : []), ...some.map((name) => (sums.includes(name) ? make("span", { className: "named" }, `${name} (sum)`) : named(name)))].map((one) => make("th", {}, one)))),
     make("tbody", {}, ...all.slice(0, ROWS).map(([name, one]) => make(
       "tr", {}, make("th", { scope: "row", textContent: name || (by === "all" ? "all" : "(none)") }),
       ...[one.images, one.labels, ...(isPart ? [counted[name]] : [])].map((count) => make("td", { textContent: number(count) })), ...some.map((own) => cell(own, one)),
     ))),
+    ...(bounds.size ? [make("tfoot", {}, ...BOUNDS.map(([title, text]) => make(
+      "tr", {}, make("th", { scope: "row", colSpan: 3 + isPart }, title), ...some.map((name) => make("td", {}, bounds.has(name) ? text(bounds.get(name)) : "–")),
+    )))] : []),
   ));
 }
 
 export class Shares {
+  sums = new Sums();
+  conditions = new Conditions();
   #turn = 0;
   #basis; // the state that they were asked for
 
@@ -47,7 +55,7 @@ export class Shares {
     this.about = make("p", { className: "note", role: "status" });
     this.tables = make("div", { className: "tables" });
     const narrow = link("Narrow the intervals with random images", pageAddress("", { directed: true }));
-    this.choices = make("div", {}, buttons(make("label", {}, "For each ", this.by), narrow), this.counted);
+    this.choices = make("div", {}, buttons(make("label", {}, "For each ", this.by), narrow), this.counted, this.sums.element, this.conditions.element);
     this.element = make("section", { className: "shares", ariaLabel: "Shares" }, make("h2", {}, "Shares of the classes"), this.about, this.choices, this.tables);
     new ResizeObserver(() => requestAnimationFrame(() => this.element.offsetParent && this.draw())).observe(this.tables);
   }
@@ -66,19 +74,22 @@ export class Shares {
   }
 
   draw() {
-    const { without = [], revision, version, check, complete, fault } = store.state, basis = JSON.stringify([without, revision, version, check?.audited, fault, sampleKind()]);
+    const { without = [], sums, revision, version, check, complete, fault } = store.state, basis = JSON.stringify([without, sums, revision, version, check?.audited, fault, sampleKind()]);
     if (basis !== this.#basis && !fault) this.load();
     this.#basis = basis;
     const found = this.shown, across = Math.max(1, Math.floor((this.tables.clientWidth - BEFORE) / COLUMN)), isCurrent = Boolean(found?.is_current);
     let about = "Each share has a 95 % interval, which includes the classifier's errors. ? marks one that is too uncertain to tell.";
     if (!isCurrent) about = complete ? "The shares are being estimated …" : "They are estimated once all images have a vector.";
+    else if (found.found.length) about += " The last two rows are from the audit, with 95 % confidence.";
     write(this.about, store.classes.length < 2 ? "First label images of two classes." : about);
     this.choices.hidden = store.classes.length < 2;
     redraw(this.by, found?.ways, () => (found?.ways ?? []).map((way) => new Option(WAYS[way] ?? way, way)));
     if (found?.by && !this.isLoading && this.by.value !== found.by) this.by.value = found.by;
     redraw(this.counted, [store.state.classes], () => ["Count", ...store.classes.map((name) => make("label", {}, make("input", { type: "checkbox", value: name }), ` ${name}`))]);
     if (!store.isChanging) for (const box of this.counted.querySelectorAll("input")) box.checked = !without.includes(box.value);
+    this.sums.draw();
+    this.conditions.draw(found);
     this.tables.classList.toggle("outdated", !isCurrent);
-    redraw(this.tables, [found?.by, found?.samples, across, store.state.classes, without], () => (found?.samples ? tablesOf(found, across) : []));
+    redraw(this.tables, [found?.by, found?.samples, found?.found, across, store.state.classes, without, sums], () => (found?.samples ? tablesOf(found, across) : []));
   }
 }

@@ -18,6 +18,7 @@ from stopgrad.data.files.storage import Place, exists, relative
 from stopgrad.data.labels.interpreter import LabelTable, Rows, plural
 from stopgrad.data.labels.label_kinds import are_measurements
 from stopgrad.data.labels.samples import level_columns
+from stopgrad.data.labels.second_answers import OR_MOVE
 from stopgrad.data.labels.shapes.positions import (
     ANY_SCENE,
     MICRONS,
@@ -318,8 +319,9 @@ def _add(
         table.add(Rows(images, values, title, names=names, lines=lines), settings.options.one_meaning)
     except UsageError as error:
         if files.tiles is None and ({"x", "y"} <= {*keys} or {"xmin", "ymin"} <= {*keys}):
+            first = str(error).partition(OR_MOVE)[0]
             raise UsageError(
-                f"{error}, or if the rows are objects, give the table to --objects too"
+                f"{first}, or if the rows are objects, give the table to --objects too"
             ) from error
         raise
     for level, cells in levels.items():

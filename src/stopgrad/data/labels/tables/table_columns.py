@@ -10,6 +10,7 @@ from stopgrad._utils.shell import quote
 from stopgrad.data.decoding.formats.dicom import GROUP_TAGS
 from stopgrad.data.labels.interpreter import EMPTY, meanings, plain, same
 from stopgrad.data.labels.samples import level_columns
+from stopgrad.data.labels.second_answers import second_column
 from stopgrad.data.labels.shapes.positions import Positions, find_positions, is_number
 from stopgrad.data.labels.tables.match_files import FileNames
 from stopgrad.data.labels.tables.spreadsheet import Row
@@ -19,6 +20,10 @@ from stopgrad.data.usual_names import GROUPS, LABELS, SPLITS, names_prediction, 
 from stopgrad.errors import UsageError
 
 _SUFFIX = re.compile(r"\.[a-zA-Z]{3,4}$|\.(jp2|j2[kc]|nii\.gz)$")
+_PICTURE = re.compile(r"\.(jpe?g|png|tiff?|bmp|webp|dcm|svs|ndpi|czi|nd2|lif|mp4|avi)$", re.IGNORECASE)
+_ORIGIN = re.compile(
+    r"(source|original|parent)?(field|fov|fieldofview|photo|photograph|picture|scene|image|file)(name|id|number)?"
+)
 _WKT = re.compile(r"(multi)?(point|linestring|polygon)|geometrycollection", re.IGNORECASE)
 HEADINGS = {
     "image": (
@@ -169,6 +174,7 @@ def find_columns(
     search.guess_labels()
     search.check_origin()
     search.check()
+    search.find_second()
     return Columns(search.titles, search.places, search.marks, search.notes, search.positions)
 
 
@@ -495,6 +501,7 @@ class _SearchWithNames(_RoleSearch):
         elif self.positions:  # QGIS numbers its features
             left = [at for at in left if self.keys[at] not in ("id", "fid")] or left
         repeats = len(left) == 1 and 2 * len(set(self.cells[left[0]])) <= len(self.cells[left[0]])
+        repeats = repeats and not (self.settings.options.one_reading and self._names_origin(left[0]))
         advice = f"choose the column of labels with --set data.label=COLUMN; {self.listed}"
         if is_new and (classes := self._one_hot()):
             self.marks["label"] = classes
@@ -507,6 +514,20 @@ class _SearchWithNames(_RoleSearch):
             raise Unusable(advice)
         else:
             self.notes.append(f"has no labels; {advice}")
+
+    def find_second(self) -> None:
+        """Find another person's labels. They are only compared with the first."""
+        if "label" in self.places and self.has_header and self.positions is None:
+            free = [at for at in self.left() if at not in level_columns(self.keys).values()]
+            if (found := second_column(self.titles, self.cells, self.places["label"], free)) is not None:
+                self.places["second"] = found
+
+    def _names_origin(self, at: int) -> bool:
+        """Whether a column says which larger picture each image was cut from. A run keeps its classes."""
+        if (kept := self.settings.opened.splits) and not set(kept.labels).isdisjoint(self.cells[at]):
+            return False
+        are_files = 2 * sum(bool(_PICTURE.search(cell)) for cell in self.cells[at]) > len(self.cells[at])
+        return are_files or bool(_ORIGIN.fullmatch(self.keys[at]))
 
     def _one_hot(self) -> dict[int, str]:
         """Return the columns of yes or no with their headings, if nearly every row has exactly one yes."""

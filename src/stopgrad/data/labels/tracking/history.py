@@ -11,10 +11,11 @@ from collections.abc import Iterable, Iterator, Mapping, Set
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from stopgrad._utils.files import write_text
 from stopgrad._utils.locks import file_lock
+from stopgrad.data.labels.tracking.choices import Choices
 from stopgrad.data.labels.tracking.content import Fingerprint, Status
 from stopgrad.errors import UsageError
 from stopgrad.stored.answers import Entry
@@ -27,7 +28,6 @@ LOTS = "lots.npz"
 KEYS = 10
 """Number of classes that have a key in the page."""
 _NUMBER = re.compile(r"[-+.,\d]+(?:[eE][-+]?\d+)?")
-Key = TypeVar("Key")
 Step = dict[str, list[str]]
 """One save of the page: for each key its label and ``asked`` before, and then both after."""
 
@@ -68,7 +68,7 @@ class History:
         steps: the saves of the page in their order; None if they were not recorded.
         disputed: the page's answer, where an editor has changed the same row. The table holds meanwhile.
         class_order: the classes in the order of the page's keyboard shortcuts, also those without labels.
-        left_out: the classes that the page leaves out of the shares.
+        choices: those for the shares; None until the user has made any.
         renamed: the new name of each class that the page or an editor has renamed while the other gave the
             old name to more images. It is kept until one of the two goes, or the user wants both.
         earlier_classes: those that were read in the table before doubt was an answer. They stay classes.
@@ -83,7 +83,7 @@ class History:
     disputed: dict[str, Entry] = field(default_factory=dict)
     origin: Origin = field(default_factory=Origin)
     class_order: list[str] = field(default_factory=list)
-    left_out: list[str] = field(default_factory=list)
+    choices: Choices | None = None
     renamed: dict[str, str] = field(default_factory=dict)
     earlier_classes: set[str] = field(default_factory=set)
 
@@ -98,7 +98,7 @@ class History:
                 history.names, history.labels = dict(content["names"]), dict(content["labels"])
                 history.unclear, history.origin = set(content["unclear"]), Origin(**content["origin"])
                 history.class_order = list(content.get("class_order", ()))
-                history.left_out = list(content.get("left_out", ()))
+                history.choices = Choices(**content["choices"]) if "choices" in content else None
                 history.renamed = dict(content.get("renamed", {}))
                 earlier = content.get("earlier_classes", history.labels.values())
                 history.earlier_classes = {name for name in earlier if not _NUMBER.fullmatch(name)}
@@ -133,9 +133,12 @@ class History:
         last = {key: both for step in self.steps or () for key, both in step.items()}
         return {key: Entry("", both[3]) for key, both in last.items() if not both[2]} | self.confirmed
 
-    def ordered(self, classes: Iterable[str]) -> list[str]:
-        """Return the ``class_order`` with all of these classes. A new one takes the first free key."""
-        present, order = dict.fromkeys(filter(None, classes)), list(self.class_order)
+    def ordered(self, classes: Iterable[str], begun: Iterable[str] = ()) -> list[str]:
+        """Return the ``class_order``, or else one that was ``begun`` elsewhere, with all of these classes.
+
+        A new one takes the first free key.
+        """
+        present, order = dict.fromkeys(filter(None, classes)), list(self.class_order or begun)
         free, known = [at for at, name in enumerate(order[:KEYS]) if name not in present], set(order)
         for name in (name for name in present if name not in known):
             if free:
@@ -151,13 +154,6 @@ class History:
         for (old, new), _ in Counter((self.labels[key], labels[key]) for key in changed).most_common():
             if old in self.class_order and new not in self.class_order:
                 self.class_order[self.class_order.index(old)] = new
-
-    def follow_left_out(self, before: Mapping[Key, str], after: Mapping[Key, str]) -> None:
-        """Leave out the new name of a class that was left out. One that it was merged into stays counted."""
-        for old in set(self.left_out).difference(after.values()) if self.left_out else ():
-            names = Counter(after.get(key) for key, label in before.items() if label == old)
-            if names and (new := names.most_common(1)[0][0]) and new not in before.values():
-                self.left_out = sorted({*self.left_out, new} - {old})
 
     def note_splits(self, saved: Mapping[str, str], merged: Mapping[str, str]) -> None:
         """Find the `renamed` classes, from the labels that an editor has ``saved`` and the ``merged`` ones.
@@ -183,7 +179,7 @@ class History:
             "unclear": sorted(self.unclear),
             "class_order": self.class_order,
             "earlier_classes": sorted(self.earlier_classes),
-            **({"left_out": self.left_out} if self.left_out else {}),
+            **({"choices": vars(self.choices)} if self.choices else {}),
             **({"renamed": self.renamed} if self.renamed else {}),
         }
         _write(folder / _RECORD, RECORD.stamped(content))

@@ -13,6 +13,7 @@ from stopgrad.data.files.stores import Files
 from stopgrad.data.labels.folders.folder_tables import table_of
 from stopgrad.data.labels.interpreter import LabelTable, Rows, grade_of, interpret, meanings
 from stopgrad.data.labels.samples import level_columns
+from stopgrad.data.labels.second_answers import second_column
 from stopgrad.data.labels.shapes.shape_labels import POLYGON
 from stopgrad.data.labels.tables.sheet import Sheet, as_text
 from stopgrad.data.labels.tables.spreadsheet import GivenTable, clean
@@ -39,6 +40,7 @@ class Line(NamedTuple):
         polygon: the name of the shape that has given a tile its label.
         at: its place among the cells of a `Sheet`.
         row: its place in the `LabelTable` that it is from.
+        second: another person's label.
     """
 
     key: str
@@ -52,6 +54,7 @@ class Line(NamedTuple):
     polygon: str = ""
     batch: str = ""
     row: int = -1
+    second: str = ""
 
 
 class Lines(NamedTuple):
@@ -79,6 +82,7 @@ def of_sheet(
         "batch": settings.batch_column and heading(settings.batch_column),
         "split": next((one for one in HEADINGS["split"] if one in sheet.headings), None),
     }
+    headings["second"] = _second_heading(sheet, body, {"id", "asked", *headings.values()})
     cells = {role: [own.get(name, "") for own in body.values()] for role, name in headings.items() if name}
     if headings["split"] not in (None, "split"):  # a column such as "set" may hold anything
         splits = meanings("split", set(cells["split"]))
@@ -104,6 +108,17 @@ def of_sheet(
     return Lines(table, lines, names)
 
 
+def _second_heading(
+    sheet: Sheet, body: Mapping[int, Mapping[str, str]], taken: Collection[object]
+) -> str | None:
+    names, levels = sheet.headings, level_columns(sheet.headings).values()
+    if not (free := [at for at, name in enumerate(names) if name not in taken and at not in levels]):
+        return None
+    cells = [[own.get(name, "") for own in body.values()] for name in names]
+    found = second_column(sheet.cells[sheet.top], cells, names.index("label"), free)
+    return None if found is None else names[found]
+
+
 def of_any_table(
     contents: Contents, history: History, settings: DataSettings, own: bool, given: GivenTable | None
 ) -> Lines:
@@ -123,12 +138,13 @@ def of_any_table(
 
 
 def _line(table: LabelTable, row: int, key: str, name: str) -> Line:
-    roles = ("label", "asked", "group", "split", POLYGON, "batch")
-    label, asked, group, split, polygon, batch = (table.columns.get(role, {}).get(row, "") for role in roles)
+    roles = ("label", "asked", "group", "split", POLYGON, "batch", "second")
+    cells = (table.columns.get(role, {}).get(row, "") for role in roles)
+    label, asked, group, split, polygon, batch, second = cells
     if (value := table.measurements.get(row)) is not None:
         label = repr(value)
     asked = asked.lower() if asked.lower() in ASKED else ""
-    return Line(key, name, label, asked, group, split, value, None, polygon, batch, row)
+    return Line(key, name, label, asked, group, split, value, None, polygon, batch, row, second)
 
 
 def group_column(sheet: Sheet, settings: DataSettings, history: History) -> str | None:

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from stopgrad.data.labels.interpreter import same
+from stopgrad.data.labels.second_answers import about_repeated_rows, differ
 from stopgrad.data.labels.tracking.content import Contents, Fingerprint
 from stopgrad.data.labels.tracking.history import History
 from stopgrad.data.labels.tracking.lines import Line
@@ -35,6 +36,19 @@ class Placed:
     replaced: list[Line] = field(default_factory=list)
     missing: list[Line] = field(default_factory=list)
 
+    def all_merged(self) -> dict[int, Line]:
+        """Return the `merged` line of each image. An error lists all labels that contradict each other."""
+        try:
+            return {row: self.merged(row) for row in self.lines}
+        except UsageError as error:
+            answers = []
+            for lines in self.lines.values():
+                if len(labels := [line.label for line in lines if line.label]) > 1:
+                    second = next((one for one in labels if differ(labels[0], one)), labels[1])
+                    answers.append((lines[0].key, labels[0], second))
+            is_of_labels = any(differ(first, second) for _, first, second in answers)
+            raise UsageError(f"{error}{about_repeated_rows(answers) * is_of_labels}") from error
+
     def merged(self, row: int) -> Line:
         """Return what all lines of an image say; `UsageError` if they contradict each other."""
         first, *others = self.lines[row]
@@ -52,6 +66,7 @@ class Placed:
                 group=winner.group or other.group,
                 split=winner.split or other.split,
                 batch=winner.batch or other.batch,
+                second=winner.second or other.second,
             )
         return first
 

@@ -67,6 +67,11 @@ def _placed(said: Said, contents: Contents) -> LabelTable:
     lines += [(line, row) for row, own in said.placed.lines.items() for line in reversed(own)]
     table = said.table.moved([(line.row, contents.part.row(row)) for line, row in lines])
     labelled = said.table.moved([(line.row, contents.part.row(row)) for line, row in lines if line.label])
+    for row, entry in (said.restored or {}).items():
+        if entry.label:
+            labelled.columns["label"][contents.part.row(row)] = entry.label
+        else:
+            labelled.columns["label"].pop(contents.part.row(row), None)
     columns = {role: column for role, column in table.columns.items() if column and role != "label"}
     if said.classes or any(line.label for line in said.placed.replaced):
         columns["label"] = labelled.columns["label"]  # even if it is empty, subfolders do not stand in

@@ -20,6 +20,7 @@ from stopgrad.data.labels.tables.label_table import about_segmentation
 from stopgrad.data.labels.tables.sheet import OF_MAPS, Sheet, as_text, csv_text, is_new
 from stopgrad.data.labels.tables.spreadsheet import GivenTable, clean
 from stopgrad.data.labels.tables.table_columns import heading
+from stopgrad.data.labels.tracking.choices import Choices
 from stopgrad.data.labels.tracking.content import Contents
 from stopgrad.data.labels.tracking.history import (
     AUDIT_FILE,
@@ -68,7 +69,10 @@ class Scope:
 
 @dataclass(frozen=True, eq=False)
 class Said:
-    """What a table says at one moment: a line by row, with the page's answers merged in.
+    """What a table says at one moment: a line by row.
+
+    Whoever adds labels gets it with the page's answers merged in, and has to ask the user before it writes.
+    All others get it `as_saved`.
 
     Attributes:
         disputed: the page's answer for the rows that an editor has changed too.
@@ -96,6 +100,22 @@ class Said:
     def classes(self) -> set[str]:
         """The labels, whatever their letter case."""
         return set(map(same, {line.label for line in self.lines.values()} - {""}))
+
+    @property
+    def choices(self) -> Choices | None:
+        """Those of the history, with the names that the classes have in the ``lines``."""
+        if not (choices := self.history.choices) or not self.restored:
+            return choices
+        merged = {row: self.placed.merged(row).label for row in self.placed.lines}
+        return choices.followed(merged, {row: line.label for row, line in self.lines.items()})
+
+    def as_saved(self) -> "Said":
+        """Return the same with the labels that the file has, in place of the ``restored`` answers."""
+        saved = {
+            row: self.lines.get(row, Line("", ""))._replace(label=label, asked=asked)
+            for row, (label, asked) in (self.restored or {}).items()
+        }
+        return replace(self, lines=self.lines | saved) if saved else self
 
 
 class Table:
@@ -313,20 +333,21 @@ class Table:
         labels = {line.key: line.label for line in found.lines if line.key and line.label}
         history.note_splits(saved, labels)
         history.follow_renames(labels, scope.classes)
-        history.follow_left_out(history.labels, labels)
+        history.choices = history.choices and history.choices.followed(history.labels, labels)
         history.labels = labels
         history.earlier_classes.intersection_update(labels.values())
         history.unclear &= history.labels.keys()
         if history.unclear:
             placed = placer.place([_unless_unclear(line, history) for line in found.lines], history)
         with self._named_in_errors():
-            lines = {row: placed.merged(row) for row in placed.lines}
+            lines = placed.all_merged()
         answers = [Line(key, key, *entry) for key, entry in history.disputed.items()]
         disputed = {row: line for row, (*_, line) in placer.place(answers, history).lines.items()}
         notes = [*found.table.notes, *self._notes(placed, history)]
         unknown = found.table.rows_without_file + len(placed.missing) + len(placed.replaced)
         levels = self._levels(found, lines)
-        return Said(lines, disputed, restored, found.table, notes, unknown, placed, history, sheet, levels)
+        said = Said(lines, disputed, restored, found.table, notes, unknown, placed, history, sheet, levels)
+        return said if scope.writing else said.as_saved()
 
     def _levels(self, found: Lines, lines: Mapping[int, Line]) -> dict[str, dict[int, str]]:
         """Return the columns of samples by row. An image without a line of its own is found by its name."""

@@ -1,6 +1,6 @@
 // Images that need no class to be found: a part of the map, poor images, duplicates, and those that were answered last.
 import { make } from "../../page.js";
-import { button, counted, note, number } from "../elements.js";
+import { button, counted, note, number, write } from "../elements.js";
 import { partOfMap } from "../map.js";
 import { store } from "../store.js";
 import { PAGE, pageOf, Source } from "./source.js";
@@ -84,12 +84,30 @@ export class Poor extends Source {
 
 export class Duplicates extends Source {
   hasCaptions = true;
+  aside = button("", "", () => store.change("set_aside", this.unwanted), { title: "Results no longer count them. The files stay where they are." });
+  back = button("", "", () => store.change("set_aside", []));
+  controls = [this.aside, this.back];
+
+  /** The selected images, or else all but one of each group. */
+  get unwanted() {
+    const { selection, page } = this.grid;
+    return selection.length ? selection.map(({ id }) => id) : page?.extra ?? [];
+  }
+
+  draw() {
+    const count = this.unwanted.length, { aside, tiled } = store.state;
+    write(this.aside.words, this.grid.selection.length ? `Set the ${number(count)} selected aside` : `Keep one of each group, and set ${number(count)} aside`);
+    write(this.back.words, `Bring back the ${number(aside)} set aside`);
+    this.aside.hidden = !count || tiled;
+    this.back.hidden = !aside;
+  }
 
   async find(start) {
     if (!store.state.complete) return undefined;
     const groups = (await store.get("duplicates")).filter(({ images }) => images.length > 1);
     const copies = groups.flatMap(({ images, exact, across_splits: across }, at) => images.map((one) => ({ ...one, group: at + 1, exact, across })));
-    return { ...await pageOf(copies, start), groups: groups.length };
+    const extra = groups.flatMap(({ images }) => images.filter((one) => one !== (images.find(({ label }) => label) ?? images[0])).map(({ id }) => id));
+    return { ...await pageOf(copies, start), groups: groups.length, extra };
   }
 
   caption({ group, exact, across, score, split, id }) {

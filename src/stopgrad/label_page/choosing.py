@@ -1,0 +1,57 @@
+"""What a person chooses for the results: sums, conditions, and the images that are set aside."""
+
+import os
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from stopgrad.data.finding.data_names import folder_of
+from stopgrad.data.finding.set_aside import paths_aside, write_aside
+from stopgrad.data.labels.typed import class_key
+from stopgrad.data.usual_names import counted
+from stopgrad.errors import UsageError
+from stopgrad.jobs.classifying._conditions import MOST
+from stopgrad.jobs.labelling.labelling import Labelling
+from stopgrad.label_page.replies import row_named
+from stopgrad.labels.record import Record
+
+
+def set_sum(record: Record, typed: str, members: Sequence[str]) -> None:
+    """Give a sum these classes, or remove it if there are none."""
+    name, classes = " ".join(typed.split()), record.read().labels.classes
+    if not name or "=" in name or class_key(name) in map(class_key, classes):
+        raise UsageError("Give the sum a name that no class has, without “=”.")
+    if gone := [one for one in members if one not in classes]:
+        raise UsageError(f"There is no class '{gone[0]}' any more.")
+    sums = record.choices(all_made=True).sums | {name: list(dict.fromkeys(members))}
+    record.choose(sums={name: own for name, own in sums.items() if own})
+
+
+def set_conditions(record: Record, by: str, typed: Mapping[str, str]) -> None:
+    """Change the conditions of some samples. Those of another way to divide the images are replaced."""
+    choices = record.choices()
+    conditions = dict(choices.conditions) if choices.by == by else {}
+    for sample, text in typed.items():
+        conditions.pop(sample, None)
+        if name := " ".join(text.split()):  # "Drug" beside "drug" would be a third condition
+            conditions[sample] = next(
+                (one for one in conditions.values() if class_key(one) == class_key(name)), name
+            )
+    if len(set(conditions.values())) > MOST:
+        raise UsageError(f"At most {MOST} conditions can be compared.")
+    record.choose(by=by, conditions=conditions)
+
+
+def set_aside(work: Labelling, ids: Sequence[str]) -> str:
+    """Set the files of some images aside, or bring all back if there are none. Say what was done."""
+    root, part = folder_of(work.record.settings), work.record.images.part
+    files = [part.files(row_named(work, name)) for name in ids]
+    if not isinstance(root, Path) or work.record.settings.has_scenes or not all(files):
+        raise UsageError("Only whole files in a folder on this machine can be set aside.")
+    paths = {Path(os.path.relpath(file, root)).as_posix() for own in files for file in own}
+    try:
+        write_aside(root, paths and paths | paths_aside(root))
+    except OSError as error:
+        raise UsageError(f"Not saved: {root}: {error.strerror}") from error
+    return (
+        f"Set aside: {counted(len(ids))}. Their files stay where they are." if ids else "All images are back."
+    )
