@@ -14,6 +14,8 @@ from playwright.sync_api import expect
 import stopgrad as sg
 from stopgrad.classifiers.layout import lay_out
 
+from ..objects.fields import CENTRES, HEIGHT, WIDTH, found, kind_at, write_study
+
 KINDS, COUNT, FILE = ("tumor", "mucosa", "stroma"), 150, Path("labels.csv")
 UNDO, REDO, ALL, NEXT = "Control+z", "Control+y", "Control+a", "ArrowRight"
 LAYOUTS = {}
@@ -58,6 +60,15 @@ def give(count=15, name=kind):
     return table()
 
 
+def give_objects(fields, count):
+    """Write fields with masks, and the labels of their first objects. Return all ids, and these labels."""
+    write_study(fields)
+    ids = list(found("masks").images.ids)
+    kinds = (kind_at(name.split("/")[0], *CENTRES[at % 12]) for at, name in enumerate(ids[:count]))
+    save([{"id": name, "label": own, "asked": "chosen"} for name, own in zip(ids, kinds, strict=False)])
+    return ids, table()
+
+
 def lay_out_once(space):
     """Most tests have the same images, and so the same map."""
     key = space.vectors.numpy().tobytes()
@@ -79,9 +90,10 @@ def start(browser, prepared, tmp_path, monkeypatch):
         paint(f"{number:03}.png", number)
     servers, errors = [], []
 
-    def start_(path="", height=650, **options):
+    def start_(path="", height=650, folder="photos", objects=None, **options):
         if not servers:
-            run = "run" if Path("run").exists() else prepared(Path("photos"), "run", workers=0)
+            data = {"objects": objects} if objects else {}
+            run = "run" if Path("run").exists() else prepared(Path(folder), "run", workers=0, **data)
             servers.append(sg.label(run, labels=FILE, browser=False, block=False, quiet=True, **options))
         page = context.new_page()
         page.set_viewport_size({"width": 1366, "height": height})
@@ -186,6 +198,19 @@ def click(page, *images, **options):
         page.locator(f".tile img[alt='{image}']").click(**options)
 
 
+def in_field(page, point, size=(WIDTH, HEIGHT)):
+    """Return where a pixel is in the window, while the whole field is shown."""
+    box = page.locator(".field canvas").bounding_box()
+    corner, sides = np.array([box["x"], box["y"]]), np.array([box["width"], box["height"]])
+    return (corner + sides / 2 + (np.array(point) - np.array(size) / 2) * min(sides / size)).tolist()
+
+
+def click_in_field(page, *points):
+    for point in points:
+        idle(page)
+        page.mouse.click(*in_field(page, point))
+
+
 def keys(page):
     """Return each class by its key."""
     script = "all => all.map((one) => [one.ariaKeyShortcuts, one.lastChild.textContent])"
@@ -222,7 +247,7 @@ def rename(page, name):
 
 def asked_about(page):
     """Wait for the step "Check". Return the class of its grid, "" in the audit, and None when it is done."""
-    expect(heading(page)).to_have_text(re.compile("Are these|What is this|The table is"))
+    expect(heading(page)).to_have_text(re.compile("Are these|What is|The table (is|has)"))
     idle(page)
     words = heading(page).inner_text()
     return None if words.startswith("The table") else "".join(re.findall("“(.*)”", words))

@@ -96,6 +96,42 @@ def test_the_next_step_leads_to_one_statement_about_the_table_that_the_page_writ
     expect(page.get_by_label("Accuracy")).not_to_contain_text(stated)
 
 
+def test_checking_aims_at_rare_classes_and_says_the_cost_first(start):
+    def rare(name):
+        return "usual" if int(name[:3]) % 30 > 2 or kind(name) == "tumor" else kind(name)
+
+    for number in range(COUNT):
+        paint(f"{number:03}.png", number if rare(f"{number:03}") != "usual" else 3 * number)
+    give(42, rare)
+    page = start("check")
+    cost, form = page.locator(".cost"), page.locator(".goal")
+    page.get_by_label("Wanted accuracy").fill("95")
+    expect(form).to_contain_text(re.compile(r"9\d % seem to be “usual”"))
+    for name in ("usual", "mucosa", "stroma"):
+        form.get_by_label(name).check()
+    expect(cost).to_contain_text("Leave one out")
+    form.get_by_label("usual").uncheck()
+    page.get_by_label("Find at least").fill("70")
+    expect(cost).to_contain_text("For this you look at")
+    expect(form).not_to_contain_text("seem to be")
+    check_accessibility(page)
+    count = re.search(r"about (\d+) more images, of 150", cost.inner_text())[1]
+    page.get_by_role("button", name="Start checking").click()
+    expect(page.locator(".next")).to_have_text(f"Now: check about {count} images to find 70 %")
+    check_all(page, rare)
+    stated = sg.classify("run", labels=FILE, quiet=True)["this_table"]["text"]
+    assert "% of mucosa or stroma found" in stated
+    expect(heading(page)).to_have_text(f"The table has {stated}")
+
+    page.get_by_role("button", name="Goal: find 70 %").click()
+    for name in ("mucosa", "stroma"):
+        page.get_by_role("dialog").get_by_label(name).uncheck()
+    page.get_by_role("dialog").get_by_label("Wanted accuracy").fill("90")
+    press(page, "Enter")
+    check_all(page, rare)
+    expect(summary(page)).to_contain_text("% are usual, and of the others at least")
+
+
 def test_a_grid_of_likely_errors_keeps_its_corrections_and_its_selection(start):
     blur(60)
     labels, page = give(42), start("check", accuracy=90)

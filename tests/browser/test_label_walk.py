@@ -5,6 +5,7 @@ import random
 import pytest
 from playwright.sync_api import expect
 
+from ..objects.fields import CENTRES
 from .label_user import (
     COUNT,
     KINDS,
@@ -15,7 +16,9 @@ from .label_user import (
     blur,
     class_choice,
     click,
+    click_in_field,
     give,
+    give_objects,
     idle,
     keys,
     name_it,
@@ -47,7 +50,7 @@ MANY = (
     "Your labels",
     "Predictions",
 )
-CHECK = "Likely errors and audit"
+CHECK, FIELD = "Likely errors and audit", "Whole field"
 
 
 class Person:
@@ -56,7 +59,7 @@ class Person:
     def __init__(self, page, seed):
         self.page, self.random, self.labels = page, random.Random(seed), table()
         self.done, self.undone, self.copy, self.touched = [], [], rows(), set()
-        self.used = set()
+        self.used, self.kinds = set(), sorted(set(self.labels.values()))
 
     def gave(self, given):
         self.done.append({image: (self.labels.get(image, ""), name) for image, name in given.items()})
@@ -82,8 +85,10 @@ class Person:
             page.locator(".legend button").nth(self.random.randrange(2)).click()
         elif source == "Search":
             page.locator("[type=file]").set_input_files(f"photos/{self.random.randrange(COUNT):03}.png")
+        elif source == FIELD:
+            page.get_by_label("Field", exact=True).select_option(f"f{self.random.randrange(3)}.png")
         elif class_choice(page).count():
-            class_choice(page).select_option(self.random.choice(KINDS))
+            class_choice(page).select_option(self.random.choice(self.kinds))
         if source == CHECK:
             asked_about(page)
         elif source in ("Map", "Search", "Uncertain samples"):
@@ -98,6 +103,9 @@ class Person:
             images, name = [shown(page)], name or "stroma" * (source == "Unsure")
         else:
             press(page, "Escape")
+            if source == FIELD:  # it has tiles only for what has been clicked
+                click_in_field(page, *self.random.sample(CENTRES, 4))
+                press(page, "Escape")
             before = answers(page)
             grid = [one for one in tiles(page) if one > "006" and before.get(one) != (name or "unsure")]
             click(page, *(images := self.random.sample(grid, min(2, len(grid)))))
@@ -194,3 +202,14 @@ def test_a_random_walk_ends_with_the_labels_that_the_screens_showed(start, seed)
     assert person.used == {*ALONE, *MANY, CHECK}
     expect(summary(page)).to_contain_text(f"{len(table())} of {COUNT} labelled")
     expect(page.get_by_role("dialog")).to_have_count(0)
+
+
+def test_a_random_walk_through_fields_ends_with_the_labels_that_the_screens_showed(start):
+    give_objects(6, 20)
+    person = Person(start(folder="fields", objects="masks"), 0)
+    steps = [*[FIELD] * 5, "One by one", "Many at once", "Latest", person.reload, person.go_back]
+    steps += [*[person.redo] * 2, *[person.undo] * 4]
+    for one in [FIELD, *person.random.sample(steps, len(steps))]:
+        person.label(one) if isinstance(one, str) else one()
+        assert person.is_right(), one
+    assert person.used == {FIELD, "One by one", "Many at once", "Latest"}

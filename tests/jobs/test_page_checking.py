@@ -241,7 +241,7 @@ def test_a_class_to_find_is_kept_with_the_labels_and_stated_alike_everywhere(pag
     stated = settled(page)
     assert (stated["find"], stated["goal"]) == (["ring"], 0.85)
     printed = stopgrad("classify", "run", "--out=c.csv", "--report=r.html").out
-    assert "% of the images of ring found" in stated["text"]
+    assert "% of ring found" in stated["text"]
     assert stated["text"] in printed
     assert stated["text"] in Path("r.html").read_text("utf-8")
     given = [row["class"] == "ring" for row in rows_of("c.csv") if row["class"] and kind(row["id"]) == "a"]

@@ -9,9 +9,8 @@ import torch
 from PIL import Image
 
 import stopgrad as sg
-from stopgrad.data.thumbnails import pixels_at
+from stopgrad.data.thumbnails import pixels_at, thumbnail
 from stopgrad.data.tiles._surroundings import surroundings
-from stopgrad.label_page.framed import framed
 from stopgrad.networks.adapted import RINGS, pool_rings
 
 from ..adaptation.tiny_networks import publish
@@ -49,7 +48,8 @@ def test_a_picture_has_a_line_around_its_object(around):
     write_study(1)
     part = found("masks").images
     if around:
-        shown = np.asarray(Image.open(io.BytesIO(framed(*surroundings(part, 5), 264, stretch=False))))
+        pixels, frame = surroundings(part, 5)
+        shown = np.asarray(Image.open(io.BytesIO(thumbnail(pixels, 264, frame=frame))))
     else:
         shown = pixels_at(part, 5, 88).permute(1, 2, 0).numpy()
     y, x = (shown == (255, 255, 0)).all(2).nonzero()  # both show the scene at twice its size

@@ -186,7 +186,7 @@ class Checking:
         if self.wanted is not None:
             found = self._found(self.wanted, self._most_errors)
             kind = " or ".join(self._names(self.wanted))
-            says = f"at least {_rounded_down(found['at_least'])} % of the images of {kind} found, {sure}"
+            says = f"at least {_rounded_down(found['at_least'])} % of {kind} found, {sure}"
             return found["at_least"], f"{says} (missing: at most {found['missing']:,})"
         at_least = 1 - self._most_errors / len(self.predicted)
         text = f"at least {_rounded_down(at_least)} % right, {sure}"

@@ -8,12 +8,13 @@ import numpy as np
 import torch
 from PIL import Image, ImageOps
 from torch import Tensor
-from torch.nn.functional import interpolate, max_pool2d
 
 from stopgrad.data.decoding.decode import UnreadableImage, shrink_to
-from stopgrad.data.objects.store import BEYOND, Objects
+from stopgrad.data.objects.store import Objects
 from stopgrad.data.sample import in_colour
 from stopgrad.data.sources import Part
+from stopgrad.data.tiles._surroundings import surroundings
+from stopgrad.data.tiles.frames import Frame, framed
 from stopgrad.data.workers.parallel import in_parallel
 
 SMALL = 96
@@ -25,28 +26,9 @@ def pixels_at(part: Part, row: int, side: int) -> Tensor:
     Raises:
         UnreadableImage: if it is damaged. No other image stands in for it.
     """
-    pixels = torch.from_numpy(part.decode(row, partial(shrink_to, side)))
-    return _close_up(pixels, part.store, part.row(row), side) if isinstance(part.store, Objects) else pixels
-
-
-def _close_up(window: Tensor, objects: Objects, row: int, side: int) -> Tensor:
-    """Return the middle of an object's window, with a line around the object."""
-    own = objects.side_of(row)
-    margin = min(0.25, max(0.0, 0.5 - objects.places[row, 2:4].max() / own))
-
-    def middle(square: Tensor) -> Tensor:
-        inner = slice(cut := round(margin * square.shape[1]), square.shape[1] - cut)
-        shown: Tensor = interpolate(
-            square[None, :, inner, inner].float(), side, mode="bilinear", antialias=True
-        )
-        return shown[0]
-
-    pixels = middle(window).round().to(torch.uint8)
-    masks = middle(torch.from_numpy(np.stack([objects.marked(row, own), objects.beyond(row, own)]))) > 0.5
-    pixels[:, masks[1]], marked = BEYOND, masks[:1].float()
-    rim = (max_pool2d(marked, 3, 1, 1) > marked)[0]
-    pixels[:, rim] = torch.tensor([255, 255, 0] if len(pixels) == 3 else [255], dtype=torch.uint8)[:, None]
-    return pixels
+    if isinstance(part.store, Objects) and (close := surroundings(part, row, is_close=True)):
+        return torch.from_numpy(np.array(framed(as_picture(close[0]), close[1], side))).permute(2, 0, 1)
+    return torch.from_numpy(part.decode(row, partial(shrink_to, side)))
 
 
 def as_picture(pixels: Tensor) -> Any:
@@ -56,12 +38,19 @@ def as_picture(pixels: Tensor) -> Any:
     return Image.fromarray(np.ascontiguousarray(shown.numpy()))
 
 
-def thumbnail(pixels: Tensor, side: int, format: str = "PNG", stretch: bool = False) -> bytes:
-    """Encode a whole image (C, H, W), at most ``side`` pixels long. ``stretch`` raises its contrast."""
+def thumbnail(
+    pixels: Tensor, side: int, format: str = "PNG", stretch: bool = False, frame: Frame | None = None
+) -> bytes:
+    """Encode a whole image (C, H, W), at most ``side`` pixels long. ``stretch`` raises its contrast.
+
+    With a ``frame``, it is `framed`.
+    """
     image = as_picture(pixels)
-    image.thumbnail((side, side))
-    if stretch:
-        image = ImageOps.autocontrast(image, cutoff=0.1)
+    if frame is None:
+        image.thumbnail((side, side))
+        image = ImageOps.autocontrast(image, cutoff=0.1) if stretch else image
+    else:
+        image = framed(image, frame, side, stretch)
     image.save(stream := io.BytesIO(), format, compress_level=1, quality=85)
     return stream.getvalue()
 

@@ -23,6 +23,7 @@ from stopgrad.classifiers.sample_shares import counted_classes
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.finding.set_aside import ARE_ASIDE
 from stopgrad.data.labels.tracking.table import Conflict
+from stopgrad.data.objects.store import Objects
 from stopgrad.data.thumbnails import pixels_at, thumbnail
 from stopgrad.data.tiles._surroundings import surroundings
 from stopgrad.errors import UsageError
@@ -39,7 +40,7 @@ from stopgrad.jobs.labelling.sampler import Question
 from stopgrad.label_page import choosing
 from stopgrad.label_page.background import PAUSE, Background
 from stopgrad.label_page.browsing import Browsing
-from stopgrad.label_page.framed import framed
+from stopgrad.label_page.fields import Fields
 from stopgrad.label_page.replies import GRID, described, reading, row_named
 from stopgrad.labels.answers import means_unsure
 from stopgrad.report.colours import colour_at
@@ -62,9 +63,10 @@ class Change(BaseModel):
 
 
 class Goal(BaseModel):
-    """The share of the table that must be right, as for an `Audit`."""
+    """The share of the table that must be right, or of the classes to ``find``, as for an `Audit`."""
 
     accuracy: float
+    find: list[str] | None = None
 
 
 class Samples(BaseModel):
@@ -131,6 +133,7 @@ class LabelPage:
     def __init__(self, work: Labelling) -> None:
         self.background, self.editor, self._slow = Background(work, CLASSES.absolute()), Editor(), Lock()
         self.browsing = Browsing(lambda: self.work, self.editor)
+        self.fields = Fields(lambda: self.work, self.browsing.overview_of)
         self._groups: tuple[object, list[dict[str, Any]]] | None = None
         self._threads = torch.get_num_threads()
         data = work.record.settings
@@ -149,12 +152,13 @@ class LabelPage:
         for always in (self.state, self.progress):
             router.add_api_route(f"/{always.__name__}", always)
         showing = (self.next, self.recent, self.questions, self.image, self.duplicates, *browsing.getting)
-        for route in (self.summary, self.result, self.is_unsure, *showing):
+        for route in (self.summary, self.result, self.is_unsure, *showing, *self.fields.getting):
             router.add_api_route(f"/{route.__name__}", route, dependencies=[in_place])
         editing = (self.labels, self.rename, self.undo, self.redo, self.settle, self.restored, self.split)
         working = (self.improve, self.cancel, self.classify, self.retry, self.set_aside)
         checking = (
             self.goal,
+            self.cost,
             self.check,
             self.leave_out,
             self.sum,
@@ -179,6 +183,7 @@ class LabelPage:
             "complete": work.is_complete,
             "bands": work.record.images.part.channels,
             "aside": sum(one.count or 0 for one in work.record.images.skipped if one.reason == ARE_ASIDE),
+            "noun": "object" if isinstance(work.record.images.part.store, Objects) else "image",
             "tiled": work.record.settings.has_scenes,
         }
         try:
@@ -272,8 +277,13 @@ class LabelPage:
 
     def goal(self, goal: Goal) -> dict[str, Any]:
         """Name the accuracy that the table of classes is to have. It is kept with the labels."""
-        self.work.checker.aim_at(goal.accuracy)
+        self.work.checker.aim_at(goal.accuracy, goal.find)
         return self._reply()
+
+    def cost(self, goal: Goal) -> dict[str, Any] | None:
+        """Return `Checker.cost` for a goal. Nothing is saved."""
+        with self._one_thread():
+            return self.work.checker.cost(goal.accuracy, goal.find or ())
 
     def check(self) -> dict[str, Any]:
         """Return the ``stage``, and its ``images``: likely errors among the class ``name``, or an audit's."""
@@ -400,19 +410,17 @@ class LabelPage:
     ) -> Response:  # fmt: skip
         """Return an image as the run reads it, as PNG: all its bands, or one, counted from 1.
 
-        With ``around``, a tile is shown in a frame, within its surroundings.
+        With ``around``, a tile is shown in a frame, within its surroundings. An object always has a frame.
         """
         work = self.work
         part, row = work.record.images.part, row_named(work, id)
         with reading(id), self._one_thread():
-            scene = surroundings(part, row) if around else None
+            scene = surroundings(part, row, not around) if around or isinstance(part.store, Objects) else None
             pixels, box = scene or (pixels_at(part, row, side), None)
             if not 0 <= band <= len(pixels):
                 raise UsageError(f"band: the images have {len(pixels)}")
             shown = pixels[band - 1 : band] if band else pixels
-            png = (
-                thumbnail(shown, side, stretch=stretch) if box is None else framed(shown, box, side, stretch)
-            )
+            png = thumbnail(shown, side, stretch=stretch, frame=box)
         return Response(png, media_type="image/png")
 
     def duplicates(self, request: Request) -> list[dict[str, Any]]:

@@ -81,7 +81,7 @@ class Browsing:
     def guesses(self) -> JSONResponse:
         """Return `Guesses` for all images of the folder, and which are ``labelled``. -1 stands for none."""
         work = self._work()
-        overview = self._overview_of(work)
+        overview = self.overview_of(work)
         classes, inside, sure = overview.guesses
         index, confidence = np.full((2, len(work.record.ids)), -1.0)
         index[overview.pool.rows], confidence[overview.pool.rows] = inside, sure.nan_to_num(-1)
@@ -102,7 +102,7 @@ class Browsing:
         An image that tests the classifier gets neither: hints would bring its label closer to the classifier.
         """
         work = self._work()
-        overview, row = self._overview_of(work), row_named(work, id)
+        overview, row = self.overview_of(work), row_named(work, id)
         known, rows = overview.known, overview.pool.rows
         in_sample = RandomSample.of(known.labels, known.lots, known.later).labelled[row]
         is_test = in_sample or known.labels.asked[row] in (AUDITED, DIRECTED) or row in _audited(work)
@@ -169,7 +169,8 @@ class Browsing:
         with DEVICE.for_request():
             return matches.example_from(work, pixels).tolist()
 
-    def _overview_of(self, work: Labelling) -> Overview:
+    def overview_of(self, work: Labelling) -> Overview:
+        """Return the classifier of the present labels, which is fitted once."""
         last, pool, known = self._overview, work.pool, work.record.read()
         if last is None or last.pool is not pool or last.known is not known:
             last = self._overview = Overview(pool, known)

@@ -7,6 +7,7 @@ from torch import Tensor
 from stopgrad.data.decoding.decode import read_image
 from stopgrad.data.objects.store import BEYOND, Objects
 from stopgrad.data.parts import FilePart, Part
+from stopgrad.data.tiles.frames import Frame
 from stopgrad.data.tiles.scan import paths_of
 from stopgrad.data.tiles.scene import Scene, version_of
 from stopgrad.data.tiles.store import Tiles
@@ -15,10 +16,10 @@ _NARROWEST, _WIDEST = 32, 1024
 """The margin is as wide as the tile, within these numbers of pixels."""
 
 
-def surroundings(part: Part, image: int) -> tuple[Tensor, tuple[int, int, int, int] | Tensor] | None:
+def surroundings(part: Part, image: int, is_close: bool = False) -> tuple[Tensor, Frame] | None:
     """Return uint8 (C, H, W), and the tile's left, top, right and bottom in it; None for a whole image.
 
-    An object has its pixels, bool (H, W), in place of that box.
+    An object has its pixels, bool (H, W), in place of that box. If it ``is_close``, it has a narrow margin.
 
     Raises:
         UnreadableImage: if this part of the scene is damaged.
@@ -27,7 +28,9 @@ def surroundings(part: Part, image: int) -> tuple[Tensor, tuple[int, int, int, i
         return None
     row = part.row(image)
     if isinstance(tiles, Objects):
-        side = tiles.side_of(row) + 2 * min(tiles.side_of(row) // 4, _WIDEST)
+        window, extent = tiles.side_of(row), int(tiles.places[row, 2:4].max())
+        close = max(window // 2, min(2 * extent, window), extent + 2 + extent // 8)
+        side = close if is_close else window + 2 * min(window // 4, _WIDEST)
         pixels = np.where(tiles.beyond(row, side), BEYOND, read_image(tiles.around(row, side), part.reading))
         return torch.from_numpy(pixels), torch.from_numpy(tiles.marked(row, side))
     scene, x, y = int(tiles.scene[row]), int(tiles.x[row]), int(tiles.y[row])

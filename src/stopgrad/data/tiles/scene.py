@@ -56,13 +56,13 @@ class Scene:
 
     def tile(self, x: int, y: int) -> Raster:
         """Return the tile with this corner. It is decoded on access."""
-        return self._part(range(self.height)[y : y + self.size], range(self.width)[x : x + self.size])
+        return self.part(range(self.height)[y : y + self.size], range(self.width)[x : x + self.size])
 
     def mirrored(self, x: int, y: int) -> Raster:
         """Do `tile` for a corner anywhere. What lies beyond an edge is a mirror image of the scene."""
         rows = range(max(y, 0), min(y + self.size, self.height))
         columns = range(max(x, 0), min(x + self.size, self.width))
-        inside = self._part(rows, columns)
+        inside = self.part(rows, columns)
         if len(rows) == len(columns) == self.size:
             return inside
         beyond = [(own.start - at, at + self.size - own.stop) for at, own in ((y, rows), (x, columns))]
@@ -72,7 +72,8 @@ class Scene:
 
         return replace(inside, height=self.size, width=self.size, frame=frame)
 
-    def _part(self, rows: range, columns: range) -> Raster:
+    def part(self, rows: range, columns: range) -> Raster:
+        """Return any rectangle within the scene. It is decoded on access."""
         with decoding(self.paths[0]):
             channels = [
                 Raster(

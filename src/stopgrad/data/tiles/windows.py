@@ -82,6 +82,13 @@ def tiff_windows(file: IO[bytes]) -> Windows | None:
     return replace(whole, form=whole.form._replace(others=others))
 
 
+def tiff_levels(file: IO[bytes]) -> list[Windows]:
+    """Read the headers of the smaller levels of a TIFF's pyramid, if it has any."""
+    with tiff.image_series(file) as (found, _):
+        levels = [] if found[1:] else found[0].levels[1:]
+        return [own for level in levels if (own := _of_series(tiff.Series(file, level))) is not None]
+
+
 def _of_series(series: tiff.Series) -> Windows | None:
     page, pages, offset = series.page, series.pages, series.series.dataoffset
     if series.needs_pillow:

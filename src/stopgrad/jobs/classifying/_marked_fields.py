@@ -7,22 +7,16 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import numpy as np
-import torch
-from PIL import Image
 
 from stopgrad._utils.files import whole_file
 from stopgrad.classifiers.labels import Ints
-from stopgrad.data.decoding.decode import UnreadableImage, read_image
 from stopgrad.data.decoding.reading import Reading
+from stopgrad.data.objects.pictures import picture_of
 from stopgrad.data.objects.store import Objects
-from stopgrad.data.thumbnails import as_picture
-from stopgrad.data.tiles.grid import corners
 from stopgrad.data.tiles.scan import paths_of
-from stopgrad.data.tiles.scene import Scene, version_of
 
-_BLOCK, _CORNERS, _SMALLEST = 4096, 10, 4
-"""The side that is read at once, the most corners on one side of an outline, and the extent in the picture
-below which an object is a dot."""
+_CORNERS, _SMALLEST = 10, 4
+"""The most corners on one side of an outline, and the shown extent below which an object is a dot."""
 
 
 def field_jpeg(objects: Objects, row: int, reading: Reading, size: tuple[int, int], folder: Path) -> bytes:
@@ -31,17 +25,8 @@ def field_jpeg(objects: Objects, row: int, reading: Reading, size: tuple[int, in
     described = repr((size, reading)).encode() + objects.identity(scene, by_content=False)
     if (kept := folder / f"{hashlib.sha256(described).hexdigest()[:32]}.overview").is_file():
         return kept.read_bytes()
-    paths, whole = paths_of(objects.files, scene), Image.new("RGB", size, "white")
-    blocks = Scene(paths, list(map(version_of, paths)), _BLOCK)
-    scale = np.divide(size, (blocks.width, blocks.height))
-    for corner in corners(blocks.height, blocks.width, _BLOCK):
-        try:
-            picture = as_picture(torch.from_numpy(read_image(blocks.tile(*corner.tolist()), reading)))
-        except UnreadableImage:  # its objects were reported
-            continue
-        start, end = (np.rint(scale * one).astype(int) for one in (corner, corner + picture.size))
-        shown = (end - start).clip(1).tolist()
-        whole.paste(picture.resize(shown, Image.Resampling.BICUBIC, reducing_gap=2), tuple(start.tolist()))
+    box = 0, 0, *objects.sides[scene, ::-1].tolist()
+    whole, _ = picture_of(paths_of(objects.files, scene), reading, box, size)  # damage was reported already
     whole.save(stream := io.BytesIO(), "JPEG", quality=85)
     with whole_file(kept) as temporary:
         temporary.write_bytes(stream.getvalue())

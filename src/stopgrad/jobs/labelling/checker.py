@@ -12,10 +12,11 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+from stopgrad._utils.percent import in_percent
 from stopgrad.classifiers.audit import Audit
 from stopgrad.classifiers.checking import AUDIT, CHECK, DONE, Checking, Recall, has_enough
 from stopgrad.classifiers.labels import Ints, Labels
-from stopgrad.classifiers.trust import ClassFigures
+from stopgrad.classifiers.trust import ClassFigures, is_easy
 from stopgrad.jobs.labelling.checks import Forecast, save_draws
 from stopgrad.labels.known import KnownLabels
 from stopgrad.labels.record import Record
@@ -77,6 +78,24 @@ class Checker:
             earlier = self._record.audit() or audit
             audit.table, audit.find = earlier.table, earlier.find if find is None else audit.find
             self._record.save_audit(audit)
+
+    def cost(self, accuracy: float, find: Sequence[str]) -> dict[str, Any] | None:
+        """Return the images ``to_check`` and ``to_audit`` for a goal; None while that waits for a fit.
+
+        ``usual`` is the class that would nearly reach this accuracy alone, if there is one.
+        """
+        audit, labels, forecast = Audit(accuracy, find=find), self._record.read().labels, self.forecast
+        audit.check_classes(labels)
+        audit.table = (self._record.audit() or audit).table
+        checking = forecast and forecast.checking(labels, audit)
+        added = forecast and forecast.added(labels)
+        self.is_due |= added is None or added >= GROWTH * labels.known.sum()
+        if not checking:
+            return None
+        figures, shares = checking.figures(), np.bincount(checking.delivered) / len(checking.delivered)
+        usual = {"name": labels.classes[shares.argmax()], "percent": in_percent(shares.max())}
+        is_usual = not find and is_easy(audit.accuracy, shares.max())
+        return {"to_check": figures["to_check"], "to_audit": figures["to_audit"], "usual": is_usual and usual}
 
     def drawn(self) -> Ints:
         """Return the rows that the audit has drawn. No class may be suggested for them."""

@@ -1,5 +1,5 @@
 // What is known about the accuracy: of the table of classes, and of the classifier on new images.
-import { counted } from "./elements.js";
+import { counted, worded } from "./elements.js";
 import { store } from "./store.js";
 
 export const percent = (share) => String(Number((100 * share).toPrecision(10)));
@@ -9,7 +9,7 @@ export const isReached = (check) => check?.at_least >= check?.goal - 1e-9;
 /** Says what the bound of the table rests on. */
 export function restsOn({ audited }) {
   const sample = audited ? `It rests on ${counted(audited, "random image")}` : "It counts every image without a label as wrong";
-  return `This is about the table of all these images, with your corrections. ${sample}, and takes your answers as true.`;
+  return worded(`This is about the table of all these images, with your corrections. ${sample}, and takes your answers as true.`);
 }
 
 /** The estimated number of images that checking still needs, roughly; 0 if it is not known. */
@@ -30,9 +30,10 @@ function ofTable() {
  * is said only if nothing else is: beside the table's, it would read as a contradiction.
  */
 export function statements() {
-  const { headline, verdict, new_groups: groups } = store.summary ?? {}, table = ofTable();
+  const { headline, verdict, baseline, new_groups: groups } = store.summary ?? {}, table = ofTable();
   if (store.state.fault) return [];
-  const reason = groups ? `${verdict} On new groups: ${groups.text}.` : verdict;
-  const others = headline ? { title: "New images like these", figure: `${headline} right`, reason } : !table && verdict && { title: "Accuracy", figure: "not known yet", reason };
+  const said = verdict && worded(verdict.replace(baseline ?? "", "").trim()), reason = groups ? `${said} On new groups: ${groups.text}.` : said;
+  const caveat = baseline?.replace("image", store.state.noun);
+  const others = headline ? { title: `New ${store.state.noun}s like these`, figure: `${headline} right`, reason, caveat } : !table && verdict && { title: "Accuracy", figure: "not known yet", reason };
   return [table, others].filter(Boolean);
 }

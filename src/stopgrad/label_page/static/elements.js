@@ -7,6 +7,11 @@ const SIGNS = { ArrowRight: "→", ArrowLeft: "←", Delete: "Del", Escape: "Esc
 
 export const number = (value) => value.toLocaleString("en");
 export const counted = (count, noun) => `${number(count)} ${noun}${count === 1 ? "" : "s"}`;
+/** Calls the images of a text what they are, such as objects. Names in quotes and those of files stay as they are. */
+export const worded = (text) => text.replace(/“.*?”(?![^“]*”)|(?<!\S)'.*?'(?!\w)|(?<!\S)([Ii])mage(?=s?([,.:;?)](\s|$)|\s|$))/gs, (found, initial) => {
+  const { noun = "image" } = store.state;
+  return !initial ? found : initial === "I" ? noun[0].toUpperCase() + noun.slice(1) : noun;
+});
 export const note = (textContent) => make("p", { className: "note", textContent });
 export const link = (textContent, href, properties = {}) => make("a", { textContent, href, ...properties });
 export const buttons = (...children) => make("div", { className: "buttons" }, ...children);

@@ -16,7 +16,7 @@ function explanation(image) {
   const element = make("div", { className: "explanation", role: "status" });
   const fill = ({ classes: [best, second], nearest }) => element.append(
     ...(best ? [make("p", {}, "Likeliest class: ", named(best), ". Second best: ", named(second), ".")] : []),
-    ...(nearest.length ? [note("The nearest labelled images"), make("div", { className: "small-pictures" }, ...nearest.map(neighbour))] : []),
+    ...(nearest.length ? [note(`The nearest labelled ${store.state.noun}s`), make("div", { className: "small-pictures" }, ...nearest.map(neighbour))] : []),
   );
   if (!isBlind(image)) store.get("explanation", { id: image.id }).then(fill, (error) => element.append(note(error.message)));
   return element;
@@ -36,7 +36,8 @@ export function enlarge(image) {
       button("Close", "Escape", () => dialog.close()),
       make("label", { hidden: bands === 1 }, "Band ", band), make("label", {}, contrast, " More contrast"),
       make("label", { hidden: !tiled }, around, " Surroundings"),
-      link("Similar images", pageAddress("search", { id }), { hidden: isBlind(image) }),
+      link(`Similar ${store.state.noun}s`, pageAddress("search", { id }), { hidden: isBlind(image) }),
+      link("Show in its field", pageAddress("field", { id }), { hidden: isBlind(image) || store.state.noun !== "object" }),
     ),
     make("div", { className: "beside" }, large, explanation(image)), note(id),
   );

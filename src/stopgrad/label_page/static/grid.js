@@ -1,6 +1,6 @@
 // The one grid of the page. A source fills it; selecting, the keys, saving and undo are the same for all sources.
 import { make } from "../page.js";
-import { button, number, write } from "./elements.js";
+import { button, number, worded, write } from "./elements.js";
 import { enlarge } from "./enlarge.js";
 import { loaded } from "./picture.js";
 import { Sight } from "./sight.js";
@@ -42,6 +42,7 @@ export class Grid {
     this.controls = make("div", { className: "buttons" });
     this.panel = make("div", { className: "panel" });
     this.list = make("div", { className: "tiles" });
+    this.above = make("div", { className: "picker" });
     this.area = make("div", { className: "area" }, this.list, this.panel);
     this.all = button("", "Control+A", () => this.selectAll());
     this.none = button("", "Escape", () => this.selectNone(), { className: "plain" });
@@ -56,7 +57,7 @@ export class Grid {
       "div", { className: "buttons actions" }, this.all, this.none, make("span", { className: "gap" }), this.accept, this.previous, this.range, this.next,
     );
     const sizes = make("div", { className: "buttons sizes" }, this.smaller, this.larger);
-    this.element = make("section", { className: "grid", ariaLabel: "Images" }, make("div", { className: "head" }, this.heading, this.controls, sizes), this.about, this.area, this.actions);
+    this.element = make("section", { className: "grid", ariaLabel: "Images" }, make("div", { className: "head" }, this.heading, this.controls, sizes), this.about, this.above, this.area, this.actions);
     new ResizeObserver(() => this.layOut()).observe(this.area);
     this.list.addEventListener("click", (event) => this.clicked(event));
   }
@@ -92,6 +93,8 @@ export class Grid {
     this.isLoading = false;
     this.#show(EMPTY, []);
     if (!Kind) return;
+    this.above.replaceChildren(this.source.picker ?? "");
+    this.element.classList.toggle("picking", Boolean(this.source.picker));
     this.controls.replaceChildren(...this.source.controls);
     this.panel.replaceChildren(...this.source.panel);
     this.load();
@@ -138,7 +141,7 @@ export class Grid {
       if (turn !== this.#turn) return;
       this.isLoading = false;
       this.#show(...found, kept.seen);
-      if (!kept.selected) this.#selected = new Set(this.page.images.filter(({ id }) => this.page.name && id === query.get("id")).map(keyOf));
+      if (!kept.selected) this.#selected = new Set(this.page.images.filter(({ id }) => (this.page.name || this.source.picker) && id === query.get("id")).map(keyOf));
       this.#keep();
       if (this.#hasNews) this.changedOutside({ labels: false });
     })();
@@ -149,7 +152,7 @@ export class Grid {
     if (!page || page.start !== this.start || ![page.suggestion, page.name].every((name) => !name || store.classes.includes(name))) return undefined;
     const images = await store.current(page.images, page.isAlone);
     const isDone = page.isAlone ? images[0]?.label !== page.images[0].label : page.total === undefined && !images.some(isOpen);
-    return isDone ? undefined : { ...page, images };
+    return isDone ? undefined : { ...page, images, isResumed: true };
   }
 
   /** Returns a page without the images that cannot be shown, and its tiles. An image that is alone has the `rest` after it. */
@@ -177,10 +180,10 @@ export class Grid {
     tiles.forEach((one, at) => { one.image = page.images[at]; });
     if (!isSame) {
       this.list.replaceChildren(...tiles.map((one) => one.element));
-      this.area.scrollTop = 0;
+      this.area.scrollTo(0, 0);
       this.#anchor = undefined;
       const unseen = tiles.filter((one) => !stay.has(one) && !seen.includes(one.image.id));
-      this.#sight.watch(unseen.map((one) => one.picture), ...(page.isAlone ? FOR_ONE : FOR_MANY));
+      this.#sight.watch((this.source?.picker ? [] : unseen).map((one) => one.picture), ...(page.isAlone ? FOR_ONE : FOR_MANY));
     }
     store.emit("change");
     this.layOut();
@@ -195,6 +198,7 @@ export class Grid {
   }
 
   #fit(count) {
+    if (this.source.picker) return { side: this.area.clientHeight - 8, columns: count };
     return fit(this.area.clientWidth - 8, this.area.clientHeight - 8, count, this.source.hasCaptions, store.kept("zoom") ?? 0);
   }
 
@@ -207,7 +211,8 @@ export class Grid {
 
   /** An image that fills the grid already is opened in the whole window. */
   zoomBy(levels) {
-    if (levels > 0 && this.tiles.length === 1) enlarge(this.page.images[0]);
+    if (this.source.picker) this.source.zoom(levels);
+    else if (levels > 0 && this.tiles.length === 1) enlarge(this.page.images[0]);
     else if (levels < 0 || !this.size.isLargest) store.keep("zoom", Math.max(0, (store.kept("zoom") ?? 0) + levels));
     this.layOut();
     store.emit("change");
@@ -229,6 +234,19 @@ export class Grid {
     else this.#keep();
   }
 
+  /** Selects images in the picker of the source, or takes them out. The tiles are then the selected ones, the latest first. */
+  async pick(images, isSelected) {
+    const { source } = this, place = this.#place, keys = new Set(images.map(keyOf));
+    while (this.isLoading) await this.#work;
+    if (source !== this.source || place !== this.#place) return;
+    const chosen = [...(isSelected ? images : []), ...this.selection.filter((one) => !keys.has(keyOf(one)))], refusal = source.refuses(chosen.length);
+    if (refusal) return store.refuse(refusal);
+    const present = new Map(this.tiles.map((one) => [keyOf(one.image), one])), { side } = this.#fit(chosen.length);
+    this.#selected = new Set(chosen.map(keyOf));
+    this.#show({ total: 0, start: 0, images: chosen }, chosen.map((one) => present.get(keyOf(one)) ?? new Tile(one, side, false, true)));
+    this.select([], true);
+  }
+
   selectNone() {
     this.#selected.clear();
     this.select([], false);
@@ -236,6 +254,8 @@ export class Grid {
 
   /** Images that have an answer are left out, unless all have one. */
   selectAll() {
+    const offered = this.source.picker && this.source.offered();
+    if (offered) return this.pick(offered.some(isOpen) ? offered.filter(isOpen) : offered, true);
     const open = this.tiles.filter(({ image }) => isOpen(image));
     this.select(open.length ? open : this.tiles, true);
   }
@@ -244,7 +264,7 @@ export class Grid {
   give(label, isNew = false) {
     return this.#save(() => {
       const images = this.page.isAlone ? this.page.images : this.selection;
-      if (!images.length) return this.tiles.length ? "First select the images: click them, or select all." : "There is no image to label here.";
+      if (!images.length) return this.tiles.length || this.source.picker ? "First select the images: click them, or select all." : "There is no image to label here.";
       return images.map((one) => [one, { label, asked: label ? this.#askedAs(one) : "skipped", is_typed: isNew }]);
     });
   }
@@ -330,7 +350,7 @@ export class Grid {
     const isPassed = page.isAlone || endsPage;
     if (!isPassed) images = await store.current(images).catch(() => images);
     const isDone = isPassed || (page.images.some(isOpen) && !images.some(isOpen));
-    const after = { selected: before.selected.filter((key) => !taken.includes(key)), page: isDone ? undefined : { ...page, images }, seen };
+    const after = { selected: before.selected.filter((key) => !taken.includes(key)), page: isDone && !this.source?.picker ? undefined : { ...page, images }, seen };
     keepStep(after);
     if (turn !== this.#turn) store.keep(place, after);
     else this.#afterSaving({ ...page, images }, isDone);
@@ -340,7 +360,11 @@ export class Grid {
   #afterSaving(page, isDone) {
     const hasNext = this.start + PAGE < page.total;
     store.keep(this.#place, { selected: [...this.#selected] });
-    if (isDone && hasNext) this.turnTo(this.start + PAGE);
+    if (this.source.picker) { // the next ones may have been picked meanwhile
+      const saved = new Map(page.images.map((one) => [one.id, one]));
+      this.#show({ ...this.page, isResumed: false, images: this.page.images.map((one) => saved.get(one.id) ?? one) }, this.tiles);
+      this.#keep();
+    } else if (isDone && hasNext) this.turnTo(this.start + PAGE);
     else if (isDone && page.total === undefined) this.load({ isFresh: true, page: page.isAlone ? { ...page, images: page.rest } : undefined });
     else if (isDone) this.#renew(page);
     else if (String(page.images.map(keyOf)) !== String(this.page.images.map(keyOf))) this.load({ page });
@@ -382,16 +406,16 @@ export class Grid {
     const { page, selection, suggestion, source } = this, { images, total, isAlone } = page, count = selection.length;
     if (!this.isLoading || page === EMPTY) {
       const [heading, about] = store.state.fault ? ["Waiting", "The page goes on by itself once this is mended."] : this.isLoading ? ["Looking for images …", ""] : source.describe(page);
-      write(this.heading, heading);
-      write(this.about, about);
-      Object.assign(this.heading, { title: heading });
+      this.heading.title = page.isVerbatim ? heading : worded(heading);
+      write(this.heading, this.heading.title);
+      write(this.about, source.picker ? about : worded(about));
     }
     source.draw(page);
     this.panel.hidden = images.length > 0;
     this.list.classList.toggle("captioned", source.hasCaptions);
     for (const tile of this.tiles) tile.draw(this.#selected.has(keyOf(tile.image)), source.caption(tile.image, page));
     const accepted = this.#accepted().length, removable = this.#removable(), elsewhere = this.#selected.size - count;
-    const isMany = images.length > 0 && !isAlone, isPaged = total > PAGE;
+    const hasPicker = Boolean(source.picker), isMany = hasPicker || (images.length > 0 && !isAlone), isPaged = total > PAGE;
     const isEarly = page.isLikely && count > 0; // to confirm
     const whom = isAlone ? "" : page.isLikely ? `${accepted < images.length ? "the other" : "all"} ${accepted} as ` : `${count || "the selected"} as `;
     for (const [one, isShown, words, isEnabled = true] of [
@@ -401,13 +425,13 @@ export class Grid {
       [this.accept, Boolean(suggestion && images.length), isEarly ? "Confirm" : `Confirm ${whom}“${suggestion}”`, accepted > 0],
       [this.previous, isPaged, "", this.start > 0],
       [this.next, isPaged || (isMany && page.learns), page.learns ? "None of these" : "Next", !isPaged || this.start + PAGE < total],
-      [this.smaller, images.length > 0, "", isMany && store.kept("zoom") > 0],
-      [this.larger, images.length > 0, ""],
+      [this.smaller, hasPicker || images.length > 0, "", hasPicker || (isMany && store.kept("zoom") > 0)],
+      [this.larger, hasPicker || images.length > 0, ""],
     ]) {
       Object.assign(one, { hidden: !isShown, disabled: !isEnabled });
       write(one.words, words);
     }
-    this.none.title = "Select none. An answer goes only to the images on the screen.";
+    this.none.title = worded("Select none. An answer goes only to the images on the screen.");
     this.accept.classList.toggle("main", !isEarly);
     this.accept.classList.toggle("waiting", this.isBusy);
     write(this.range, isPaged ? `${number(Math.min(this.start + 1, total))} to ${number(Math.min(this.start + PAGE, total))} of ${number(total)}` : "");

@@ -1,6 +1,6 @@
 // The labelling page. The steps "Label" and "Check" show the grid, between its sources and the classes; "Results" takes their place.
 import { make } from "../page.js";
-import { link, number, redraw } from "./elements.js";
+import { link, number, redraw, worded } from "./elements.js";
 import { Grid } from "./grid.js";
 import { listenToKeys } from "./keys.js";
 import { FolderMap } from "./map.js";
@@ -8,7 +8,7 @@ import { Naming } from "./naming.js";
 import { Progress } from "./progress.js";
 import { Questions } from "./questions.js";
 import { Results } from "./results.js";
-import { sourceAt, SOURCES } from "./sources/index.js";
+import { sourceAt, sourcesHere } from "./sources/index.js";
 import { Steps } from "./steps.js";
 import { store } from "./store.js";
 import { Summary } from "./summary.js";
@@ -67,13 +67,13 @@ export class Label {
   draw() {
     const { entry, step, grid } = this, { skipped } = store.state;
     if (!step) return;
-    const sources = SOURCES.filter((one) => one.step === step);
+    const sources = sourcesHere().filter((one) => one.step === step);
     this.steps.draw(step, !entry || entry === sources[0]);
     redraw(this.sources, [entry?.name, skipped], () => sources.map((one) => link(
-      one.flag === "skipped" && skipped ? `${one.name} ${number(skipped)}` : one.name, one.href, { title: one.about, ...(one === entry && { "aria-current": "page" }) },
+      one.flag === "skipped" && skipped ? `${one.name} ${number(skipped)}` : one.name, one.href, { title: one.path === "field" ? one.about : worded(one.about), ...(one === entry && { "aria-current": "page" }) },
     )));
     for (const part of [...(entry ? [grid, this.map, this.naming, this.summary] : [this.results]), this.progress, this.questions]) part.draw();
-    this.root.ariaBusy = entry ? grid.isBusy : store.isChanging || this.results.shares.isLoading;
+    this.root.ariaBusy = entry ? grid.isBusy || grid.source.isBusy : store.isChanging || this.results.shares.isLoading;
   }
 
   leave() {

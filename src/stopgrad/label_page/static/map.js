@@ -1,6 +1,6 @@
 // A map of the folder beside the grid. Similar images lie together, and any part of it opens in the grid.
 import { make } from "../page.js";
-import { button, buttons, counted, number, redraw, swatch, write } from "./elements.js";
+import { button, buttons, counted, number, redraw, swatch, worded, write } from "./elements.js";
 import { isBlind, picture } from "./picture.js";
 import { Plane } from "./plane.js";
 import { go, pageAddress, store } from "./store.js";
@@ -172,8 +172,8 @@ export class FolderMap {
     if (isFolded || !this.grid.source) return;
     this.#follow();
     const about = this.isWide ? "Rings mark the images in the grid. The wheel zooms, and Shift+drag moves." : "Draw around images to open them.";
-    write(this.about, this.fault || (map ? `${count < images ? `${number(count)} of ${number(images)} images. ` : ""}${about}` : "Laying out the images …"));
-    write(this.again.words, `Draw again with ${counted(ready, "image")}`);
+    write(this.about, this.fault || worded(map ? `${count < images ? `${number(count)} of ${number(images)} images. ` : ""}${about}` : "Laying out the images …"));
+    write(this.again.words, `Draw again with ${counted(ready, store.state.noun)}`);
     this.again.hidden = !(ready > count) || this.isLoading || store.state.complete;
     this.pictures.checked = !(dots ?? this.plane.element.clientWidth < ROOMY);
     if (this.plane.hasPictures !== this.pictures.checked) Object.assign(this.plane, { hasPictures: this.pictures.checked }).redraw();

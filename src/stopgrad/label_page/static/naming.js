@@ -1,6 +1,6 @@
 // The one place where a class is named: a button with a key for each class, and a field that completes names and creates classes.
 import { make } from "../page.js";
-import { button, hint, link, named, number, redraw, write } from "./elements.js";
+import { button, hint, link, named, number, redraw, worded, write } from "./elements.js";
 import { pageAddress, store } from "./store.js";
 
 const DIGITS = [..."1234567890"];
@@ -52,7 +52,7 @@ export class Naming {
     this.meanings = make("ul", { id: "meanings", role: "listbox", ariaLabel: "Classes that fit", onmousedown: (event) => event.preventDefault() });
     this.advice = make("p", { className: "note", role: "status" });
     this.list = make("div", { className: "classes" });
-    this.unsure = button("Unsure", "?", () => this.choose({ label: "" }), { title: "The image gets no label, and is flagged in the results." });
+    this.unsure = button("Unsure", "?", () => this.choose({ label: "" }), { title: worded("The image gets no label, and is flagged in the results.") });
     this.element = make("section", { className: "naming", ariaLabel: "Classes" }, make("h2", {}, "Classes"), this.field, this.meanings, this.advice, this.list, this.unsure, grid.remove);
     addEventListener("pointerdown", () => { this.#pressed = undefined; });
   }
@@ -140,7 +140,7 @@ export class Naming {
     const advice = !meanings.length ? "" : meanings[place]?.isNew ? "Press Enter to create it, or Esc." : place < 0 ? "No class has this name. Press Enter twice to create it." : "";
     write(this.advice, advice && doubt + advice);
     redraw(this.list, [[...keys], store.state.colours], () => [...keys].map(([name, key]) => Object.assign(make(
-      "div", {}, button(named(name), key, () => this.choose({ label: name })), link("", pageAddress("review", { name }), { title: `Show the images that you have labelled “${name}”` }),
+      "div", {}, button(named(name), key, () => this.choose({ label: name })), link("", pageAddress("review", { name }), { title: `Show the ${store.state.noun}s that you have labelled “${name}”` }),
     ), { name })));
     for (const row of this.list.children) {
       row.classList.toggle("suggested", row.name === suggestion);

@@ -10,8 +10,8 @@ export const pictureAddress = ({ id, stamp }, side, more = {}) => address("image
 export const sideFor = (shown) => SIDES.find((side) => side >= 0.9 * shown * devicePixelRatio) ?? SIDES.at(-1);
 
 /** `more` has further arguments of the route "image", such as `around`. */
-export function picture(image, side = SIDES[0], more = {}) {
-  return make("img", { src: pictureAddress(image, side, more), alt: image.id, draggable: false });
+export function picture(image, side = SIDES[0], more = {}, isLazy = false) {
+  return make("img", { loading: isLazy ? "lazy" : "eager", src: pictureAddress(image, side, more), alt: image.id, draggable: false });
 }
 
 /** Whether an element's picture could be loaded. */

@@ -1,21 +1,12 @@
 // The canvas of the map: dots and pictures, zooming, and the lasso.
 import { make } from "../page.js";
+import { cleared, Gestures, isInside } from "./gestures.js";
 import { picture } from "./picture.js";
 
 const PICTURE = 34, CELL = 76; // px of a picture, and of the square that holds at most one
-const CLICK = 5, REACH = 20; // px that a click may move, and may lie from an image
+const REACH = 20; // px that a click may lie from an image
 const DEEPEST = 14; // each level zooms in by the square root of 2
 const KEPT = 2000; // pictures
-
-/** Whether a point lies within a polygon, by the even-odd rule. */
-function isInside(x, y, polygon) {
-  let inside = false, [px, py] = polygon.at(-1);
-  for (const [qx, qy] of polygon) {
-    if ((qy > y) !== (py > y) && x < qx + ((px - qx) * (y - qy)) / (py - qy)) inside = !inside;
-    [px, py] = [qx, qy];
-  }
-  return inside;
-}
 
 /** Images are known by their places in the lists of the `map`. The map also keeps its `view` and its `pictures`. */
 export class Plane {
@@ -26,46 +17,20 @@ export class Plane {
   withheld = -1; // an image that must get no picture, whose frame would tell its class
   #base = make("canvas"); // all but the lasso and the highlight
   #shown = []; // the images that have a picture
-  #drag = null;
   #hovered = -1;
 
   /** `lassoed` gets images, `clicked` and `hovered` get one, or -1. */
   constructor({ lassoed, clicked, hovered }) {
-    const { element } = this, at = ({ offsetX, offsetY }) => [offsetX, offsetY];
-    element.oncontextmenu = (event) => event.preventDefault();
-    element.onpointerdown = (event) => {
-      if (!this.map) return;
-      element.setPointerCapture(event.pointerId);
-      this.#drag = { path: [at(event)], pans: event.shiftKey || event.button > 0 };
-    };
-    element.onpointermove = (event) => {
-      if (!this.map) return;
-      if (this.#drag?.pans) this.pan(...at(event).map((value, axis) => this.#drag.path.at(-1)[axis] - value));
-      if (this.#drag) this.#drag.path.push(at(event));
-      else hovered(this.#hovered = this.nearest(...at(event)));
-      this.#later();
-    };
-    element.onpointerup = () => {
-      const { path, pans } = this.#drag ?? {};
-      this.#drag = null;
-      this.#later();
-      if (!path || pans) return;
-      if (path.every(([x, y]) => Math.hypot(x - path[0][0], y - path[0][1]) < CLICK)) clicked(this.nearest(...path[0]));
-      else lassoed([...this.map.ids.keys()].filter((one) => isInside(this.left(one), this.top(one), path)));
-    };
-    element.onpointercancel = element.onpointerleave = () => {
-      this.#drag = null;
-      hovered(this.#hovered = -1);
-      this.#later();
-    };
-    element.addEventListener("wheel", (event) => {
-      event.preventDefault();
-      this.wheel = (this.wheel ?? 0) - event.deltaY * (event.deltaMode ? 30 : 1); // a touchpad sends many small steps
-      if (Math.abs(this.wheel) < 50) return;
-      this.zoom(Math.sign(this.wheel), at(event));
-      this.wheel = 0;
-    }, { passive: false });
-    new ResizeObserver(() => this.redraw()).observe(element);
+    this.gestures = new Gestures(this.element, {
+      isReady: () => this.map,
+      clicked: (point) => clicked(this.nearest(...point)),
+      hovered: (point) => hovered(this.#hovered = point ? this.nearest(...point) : -1),
+      lassoed: (polygon) => lassoed([...this.map.ids.keys()].filter((one) => isInside(this.left(one), this.top(one), polygon))),
+      pan: (right, down) => this.pan(right, down),
+      zoom: (levels, point) => this.zoom(levels, point),
+      changed: () => this.#later(),
+    });
+    new ResizeObserver(() => this.redraw()).observe(this.element);
   }
 
   show(map, colours) {
@@ -77,7 +42,7 @@ export class Plane {
   }
 
   get isDragged() {
-    return Boolean(this.#drag);
+    return this.gestures.isDragged;
   }
 
   mark(marked, withheld) {
@@ -136,18 +101,11 @@ export class Plane {
     });
   }
 
-  #cleared(canvas) {
-    [canvas.width, canvas.height] = [this.width * devicePixelRatio, this.height * devicePixelRatio];
-    const context = canvas.getContext("2d");
-    context.scale(devicePixelRatio, devicePixelRatio);
-    return context;
-  }
-
   #paint() {
-    if (this.isStale) this.#paintDots(this.#cleared(this.#base));
+    if (this.isStale) this.#paintDots(cleared(this.#base, this.width, this.height));
     this.isStale = false;
-    const context = this.#cleared(this.element), { clusters } = this.map, ink = getComputedStyle(this.element).color;
-    const lit = this.#drag ? undefined : clusters[this.#hovered];
+    const context = cleared(this.element, this.width, this.height), { clusters } = this.map, ink = getComputedStyle(this.element).color;
+    const lit = this.isDragged ? undefined : clusters[this.#hovered];
     context.globalAlpha = lit === undefined ? 1 : 0.4;
     context.drawImage(this.#base, 0, 0, this.width, this.height);
     context.globalAlpha = 1;
@@ -170,13 +128,7 @@ export class Plane {
       }
       Object.assign(context, { strokeStyle, lineWidth }).stroke();
     }
-    if (!this.#drag || this.#drag.pans) return;
-    context.beginPath();
-    for (const [x, y] of this.#drag.path) context.lineTo(x, y);
-    context.closePath();
-    Object.assign(context, { strokeStyle: ink, fillStyle: "#1560a833", lineWidth: 2 });
-    context.fill("evenodd");
-    context.stroke();
+    this.gestures.paint(context, ink);
   }
 
   #dot(context, one) {

@@ -1,6 +1,6 @@
 // The bottom of the page: what the last answer did, and what the server is computing in the background.
 import { make } from "../page.js";
-import { button, number, write } from "./elements.js";
+import { button, number, worded, write } from "./elements.js";
 import { store } from "./store.js";
 
 function timeLeft(seconds) {
@@ -26,14 +26,14 @@ export class Progress {
     this.alarm.hidden = !alarm;
     this.retry.hidden = alarm !== failure;
     write(this.reason, alarm);
-    write(this.refusal, store.error === alarm ? "" : store.error);
-    write(this.said, store.error ? "" : store.said);
+    write(this.refusal, store.error === alarm ? "" : worded(store.error));
+    write(this.said, store.error ? "" : worded(store.said));
     this.working.hidden = !task || Boolean(store.silence);
     if (!task) return;
     if (step?.total) this.bar.value = step.done / step.total;
     else this.bar.removeAttribute("value");
     const details = [step?.title.toLowerCase(), timeLeft(step?.seconds_left)].filter(Boolean).join(", ");
     const pool = ready < images ? ` You can label meanwhile, among ${number(ready)} of ${number(images)} images.` : "";
-    this.words.title = this.words.textContent = `${task}${details && `: ${details}`}.${pool}`;
+    this.words.title = this.words.textContent = worded(`${task}${details && `: ${details}`}.${pool}`);
   }
 }

@@ -28,7 +28,7 @@ function aboutRestored(file, count, images) {
 
 function aboutDisputed(file, count, images) {
   return [
-    heading(`The page and ${file} disagree about ${counted(count, "image")}`), make("p", {}, "Which is right?"),
+    heading(`The page and ${file} disagree about ${counted(count, store.state.noun)}`), make("p", {}, "Which is right?"),
     pictures(images, ({ id, page, table }) => [
       choice(`Page: ${quoted(page)}`, "settle", { ids: [id], use_page: true }), choice(`File: ${quoted(table)}`, "settle", { ids: [id], use_page: false }),
     ]), rest(count, images),
@@ -39,7 +39,7 @@ function aboutDisputed(file, count, images) {
 function aboutSplit(file, [old, name]) {
   return [
     heading(`Are “${old}” and “${name}” one class?`),
-    make("p", {}, `“${old}” was renamed to “${name}” in the page or in ${file}. Meanwhile the other gave the old name to ${counted(store.countOf(old), "image")}.`),
+    make("p", {}, `“${old}” was renamed to “${name}” in the page or in ${file}. Meanwhile the other gave the old name to ${counted(store.countOf(old), store.state.noun)}.`),
     buttons(choice(`Merge into “${name}”`, "rename", { old, new: name }), choice("Keep both", "split", { name: old })),
   ];
 }

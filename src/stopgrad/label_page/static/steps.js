@@ -8,18 +8,18 @@ const STEPS = { label: ["Label", ""], check: ["Check", "check"], results: ["Resu
 
 /** Returns for each step how it `stands`, and what is `left` to do in it, if anything. */
 function standing() {
-  const { needed, check = {}, classifying, classified, outdated, images } = store.state, { labelled } = store;
+  const { needed, check = {}, classifying, classified, outdated, images, noun } = store.state, { labelled } = store;
   const label = {
     stands: counted(labelled, "label"),
-    left: needed && (store.classes.length < 2 && needed === 1 ? "label an image of a second class" : `label ${number(needed)} ${labelled ? "more " : ""}image${needed > 1 ? "s" : ""}`),
+    left: needed && (store.classes.length < 2 && needed === 1 ? `label an ${noun} of a second class` : `label ${number(needed)} ${labelled ? "more " : ""}${noun}${needed > 1 ? "s" : ""}`),
   };
   let checking = { stands: "not begun", left: "check the table" };
   if (!needed && labelled >= images) checking = { stands: "all images have a label" };
-  else if (isReached(check)) checking = { stands: `at least ${percent(check.goal)} % right` };
+  else if (isReached(check)) checking = { stands: "goal reached" }; // the figure may need its caution
   else if (check.stage === "done") checking = { stands: `ended below ${percent(check.goal)} %` };
   else if (check.goal && !needed) {
-    const left = imagesLeft(check) && `about ${counted(imagesLeft(check), "image")}`;
-    checking = { stands: left ? `${left} left` : "begun", left: left ? `check ${left} for ${percent(check.goal)} %` : "go on checking" };
+    const left = imagesLeft(check) && `about ${counted(imagesLeft(check), noun)}`;
+    checking = { stands: left ? `${left} left` : "begun", left: left ? `check ${left} ${check.find?.length ? "to find" : "for"} ${percent(check.goal)} %` : "go on checking" };
   }
   let results = { stands: "not written", left: "write the results" };
   if (classifying) results = { stands: "being written", left: "wait for the results" };

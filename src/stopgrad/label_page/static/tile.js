@@ -23,13 +23,13 @@ export function fit(width, height, count, hasCaptions, zoom) {
 export class Tile {
   #side;
 
-  /** An image that `isAlone` needs no selecting, and a tile of a scene is then shown in its surroundings. */
-  constructor(image, shown, isAlone) {
+  /** An image that `isAlone` needs no selecting, and a tile of a scene is then shown in its surroundings. One that `isLazy` loads once it is in view. */
+  constructor(image, shown, isAlone, isLazy = false) {
     this.image = image;
     this.isAlone = isAlone;
     this.view = isAlone ? { around: store.state.tiled } : {};
     this.#side = sideFor(shown);
-    this.picture = picture(image, this.#side, this.view);
+    this.picture = picture(image, this.#side, this.view, isLazy);
     this.box = make("input", { type: "checkbox", value: image.id, hidden: isAlone });
     this.answer = make("span", { className: "answer" });
     this.caption = make("figcaption", { title: image.id });

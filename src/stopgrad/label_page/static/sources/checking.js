@@ -1,34 +1,33 @@
 // The likeliest errors, and then the random images of an audit, until the table is accurate enough.
 import { make } from "../../page.js";
 import { percent, restsOn } from "../accuracy.js";
-import { counted, link, note, redraw, write } from "../elements.js";
+import { button, counted, link, note, redraw, showDialog, worded, write } from "../elements.js";
+import { GoalForm } from "../goal.js";
 import { pageAddress, store } from "../store.js";
 import { aboutAlone } from "./alone.js";
 import { Source } from "./source.js";
 
-const USUAL = 0.99;
-
 export class Checking extends Source {
-  goal = make("input", { type: "text", inputMode: "decimal", size: 4, required: true, autocomplete: "off" });
-  aim = make("button");
-  form = make("form", { className: "buttons", onsubmit: (event) => this.submit(event) }, make("label", {}, "Wanted accuracy ", this.goal, " %"), this.aim);
-  controls = [make("div")];
-  panel = [make("div"), make("div")];
+  form = new GoalForm(() => this.grid.load({ isFresh: true }));
+  change = button("", "", () => this.askForGoal(), { title: "Change the goal" });
+  controls = [this.change];
+  panel = [make("div"), this.form.element];
 
-  submit(event) {
-    event.preventDefault();
-    const wanted = Number(this.goal.value.replace(",", ".").replace("%", ""));
-    if (!(wanted >= 50 && wanted <= 100)) return store.refuse("Give an accuracy of 50 to 100 %, such as 99.");
-    return store.change("goal", { accuracy: wanted }, () => {
-      this.goal.blur();
+  askForGoal() {
+    const form = new GoalForm(() => {
+      dialog.close();
       this.grid.load({ isFresh: true });
     });
+    const dialog = showDialog({ ariaLabel: "Goal" }, make("h2", {}, "Another goal"), form.element, button("Cancel", "Escape", () => dialog.close()));
+    this.opened = form;
+    form.draw();
+    form.share.select();
   }
 
   async find() {
     const { stage, name, images } = await store.post("check");
     // each answer may end the audit, so the others are only loaded ahead
-    return name ? { stage, images, suggestion: name, isLikely: true } : { stage, images, isAlone: true, asksAgain: true };
+    return name ? { stage, images, suggestion: name, isLikely: true } : { stage, images, isAlone: true, asksAgain: true, isVerbatim: stage === "done" };
   }
 
   describe({ stage, suggestion, images }) {
@@ -43,31 +42,29 @@ export class Checking extends Source {
 
   advice(stage) {
     const { check, needed, skipped } = store.state;
-    if (needed) return [link("Label images", pageAddress(""), { className: "button main" })];
+    if (needed) return [link(worded("Label images"), pageAddress(""), { className: "button main" })];
     if (stage === "goal") {
       return [make(
-        "ol", {}, make("li", {}, "You correct the images whose class is most likely wrong. The classifier learns from each answer."),
-        make("li", {}, "You answer some random images. They show how many errors can be left."),
+        "ol", {}, make("li", {}, worded("You correct the images whose class is most likely wrong. The classifier learns from each answer.")),
+        make("li", {}, worded("You answer some random images. They show how many errors can be left.")),
         make("li", {}, "You get a statement such as “at least 99 % right, with 95 % confidence”."),
-      ), note("95 % takes far less work than 99 %. You can change it later, and stop at any time.")];
+      ), note("You can change the goal later, and stop at any time.")];
     }
     if (stage !== "done" || !check?.text) return [];
     const isMissed = check.at_least < check.goal - 1e-9;
     return [
-      make("p", {}, restsOn(check), isMissed ? ` The images that you were unsure about keep it below ${percent(check.goal)} %.` : ""),
-      skipped && make("p", {}, link(`Look again at ${counted(skipped, "unsure image")}`, pageAddress("", { skipped: true }))),
+      make("p", {}, restsOn(check), isMissed ? ` The ${store.state.noun}s that you were unsure about keep it below ${percent(check.goal)} %.` : ""),
+      skipped && make("p", {}, link(`Look again at ${counted(skipped, `unsure ${store.state.noun}`)}`, pageAddress("", { skipped: true }))),
       link("Go to the results", pageAddress("results"), { className: "button main" }),
     ];
   }
 
   draw({ stage, images }) {
-    const { check, needed, skipped } = store.state, goal = percent(check?.goal ?? USUAL);
-    const isFirst = stage === "goal" && !images.length, home = isFirst ? this.panel[1] : this.controls[0];
+    const { check, needed, skipped } = store.state, { form, opened } = this;
     redraw(this.panel[0], [stage, check, needed, skipped], () => this.advice(stage));
-    if (this.form.parentNode !== home) home.append(this.form);
-    if (this.goal.drawn !== goal) Object.assign(this.goal, { value: goal, drawn: goal });
-    this.form.hidden = Boolean(needed) || !stage;
-    write(this.aim, check?.goal ? "Change" : "Start checking");
-    this.aim.className = check?.goal ? "" : "main";
+    form.element.hidden = Boolean(needed || images.length) || stage !== "goal";
+    this.change.hidden = Boolean(needed) || !check?.goal;
+    if (check?.goal) write(this.change.words, `Goal: ${check.find?.length ? "find " : ""}${percent(check.goal)} %`);
+    for (const one of [form, opened]) if (one?.element.isConnected && !one.element.hidden) one.draw();
   }
 }

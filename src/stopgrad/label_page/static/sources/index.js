@@ -1,15 +1,17 @@
 // All ways to fill the grid, each with its step and its address.
-import { pageAddress } from "../store.js";
+import { pageAddress, store } from "../store.js";
 import { Chosen, Directed, Random, Unsure } from "./alone.js";
 import { Duplicates, Latest, MapPart, Poor } from "./browsing.js";
 import { Checking } from "./checking.js";
 import { Labelled, Likely, More, Predicted } from "./classes.js";
+import { Field } from "./field.js";
 import { Search } from "./search.js";
 
 /** Sources with the same path differ in a `flag` of the query. */
-export const SOURCES = [
+const SOURCES = [
   ["label", "One by one", Chosen, "", "The images that teach most"],
   ["label", "Many at once", Likely, "grid", "Images that seem to be of one class"],
+  ["label", "Whole field", Field, "field", "An image with all its objects, in the colours of their classes"],
   ["label", "Map", MapPart, "map", "A part of the map"],
   ["label", "Search", Search, "search", "Images like a picture of yours"],
   ["label", "Find more", More, "more", "More images of a rare class"],
@@ -24,8 +26,11 @@ export const SOURCES = [
   ["check", "Uncertain samples", Directed, "", "Random images of the samples with the widest intervals", "directed"],
 ].map(([step, name, Kind, path, about, flag]) => ({ step, name, Kind, path, about, flag, href: pageAddress(path, flag ? { [flag]: true } : {}) }));
 
+/** Returns those that suit these images. */
+export const sourcesHere = () => SOURCES.filter(({ Kind }) => Kind !== Field || store.state.noun === "object");
+
 /** Returns the entry of an address; the first one for any unknown address. */
 export function sourceAt(path, query) {
-  const here = SOURCES.filter((one) => one.path === path);
+  const here = sourcesHere().filter((one) => one.path === path);
   return here.findLast(({ flag }) => flag && query.has(flag)) ?? here[0] ?? SOURCES[0];
 }

@@ -70,7 +70,7 @@ export class Search extends Source {
 
   describe() {
     const { names } = this;
-    if (!names.length) return ["Search by picture", "Choose one file or several. Or enlarge any image, and follow “Similar images”."];
+    if (!names.length) return ["Search by picture", `Choose one file or several. Or enlarge any image, and follow “Similar ${store.state.noun}s”.`];
     return [`Similar to ${names.length > 1 ? `${names.length} examples` : names[0]}`, `${store.state.complete ? "" : "Among the images that are ready. "}${SELECT}`];
   }
 

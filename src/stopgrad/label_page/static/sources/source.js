@@ -15,11 +15,15 @@ export const PAGE = 24; // images
  * - `learns`, if images that do not get that class are not offered for it again.
  *
  * A source never saves a label, and knows nothing of the selection and the keys.
+ *
+ * It may have a `picker`, an element above the tiles in which images are chosen with `grid.pick`. It then also says which images are
+ * `offered()` there, why it `refuses(count)` so many at once, and it can `zoom(levels)`.
  */
 export class Source {
   controls = []; // elements above the grid
   panel = []; // elements in its place while it is empty
   hasCaptions = false;
+  isBusy = false; // with more than `find`
 
   /** `grid` has the `selection` on the screen, and `go` to show this source with another query. */
   constructor(query, grid) {

@@ -1,23 +1,21 @@
 """The picture of a tile or an object within its surroundings."""
 
-import io
-
 from PIL import Image, ImageChops, ImageDraw, ImageFilter, ImageOps
 from torch import Tensor
 
-from stopgrad.data.thumbnails import as_picture
+Frame = tuple[int, int, int, int] | Tensor
 
 
-def framed(pixels: Tensor, box: tuple[int, int, int, int] | Tensor, side: int, stretch: bool) -> bytes:
-    """Return a PNG of pixels (C, H, W), ``side`` long, with a frame around (left, top, right, bottom).
+def framed(image: Image.Image, box: Frame, side: int, stretch: bool = False) -> Image.Image:
+    """Return an image, ``side`` long, with a frame around (left, top, right, bottom).
 
     In place of that box, bool (H, W) gives the pixels of an object.
     The frame lies outside, so it hides nothing of the tile. Its two colours show on any ground.
     """
-    image = as_picture(pixels).convert("RGB")
+    image = image.convert("RGB")
     if stretch:
         image = ImageOps.autocontrast(image, cutoff=0.1)
-    scale, line = side / max(image.size), max(1, side // 256)
+    scale, line = side / max(image.size), max(1, round(side / 384))
     image = ImageOps.contain(image, (side, side), Image.Resampling.BICUBIC)
     for width, colour in ((2 * line, "black"), (line, "yellow")):
         if isinstance(box, Tensor):
@@ -26,8 +24,7 @@ def framed(pixels: Tensor, box: tuple[int, int, int, int] | Tensor, side: int, s
         left, top, right, bottom = (round(edge * scale) for edge in box)
         corners = (left - width, top - width, right - 1 + width, bottom - 1 + width)
         ImageDraw.Draw(image).rectangle(corners, outline=colour, width=width)
-    image.save(stream := io.BytesIO(), "PNG", compress_level=1)
-    return stream.getvalue()
+    return image
 
 
 def _rim(inside: Tensor, size: tuple[int, int], width: int) -> Image.Image:
