@@ -20,10 +20,11 @@ from scipy import ndimage
 from benchmarks import harness
 from stopgrad.data.objects.following import followed
 from stopgrad.data.objects.outlines import Outlines, runs_in
-from stopgrad.data.objects.store import places_of
+from stopgrad.data.objects.overlap import successors
 from stopgrad.data.sources import DataSettings, load_all
 
 FATES, SHARE, LABELLED = ("kept", "lost", "split", "merged"), 0.05, 0.1
+WAYS = ("its outline", "its id alone")
 TILE, STEP = 512, 32
 
 
@@ -57,24 +58,37 @@ def changed(
         elif fate == "merged" and touching:
             new[own], heirs[one] = touching[0], {touching[0]}
             fates[one] = fates[touching[0]] = fate
-    return ndimage.shift(new, random.integers(-shift, shift + 1, 2), order=0), fates, heirs
+    new = ndimage.shift(new, random.integers(-shift, shift + 1, 2), order=0)
+    left = set(np.unique(new).tolist())  # small ones may have shrunk to nothing, or left the picture
+    return new, {one: str(fate) if heirs[one] & left else "lost" for one, fate in fates.items()}, heirs
 
 
 def following(folder: Path, shift: int) -> str:
-    random, counts = np.random.default_rng(0), Counter[tuple[str, str]]()
+    random, counts = np.random.default_rng(0), Counter[tuple[str, str, str]]()
     for file in sorted(folder.rglob("*.npy")):
         if not (mask := np.load(file)).any():
             continue
         new, fates, heirs = changed(mask, shift, random)
         then, now = (Outlines.of_runs(*runs_in(one)) for one in (mask, new))
-        places = places_of(then)
+        places, by_ids = then.places, np.full(len(then.names), -1)
         for some in np.array_split(random.permutation(len(places)), round(1 / LABELLED)):
-            for at, row in zip(some, followed(places[some], places_of(now), 0, places), strict=True):
-                one = int(then.names[at])
+            by_ids[some] = followed(places[some], now.places, 0, places)
+        for way, rows in zip(WAYS, (successors(then, now, 0), by_ids), strict=True):
+            for one, row in zip(map(int, then.names), rows, strict=True):
                 result = "not used" if row < 0 else "own" if int(now.names[row]) in heirs[one] else "other"
-                counts[fates[one], result] += 1
-    head = ["the object was", "label on it, its piece or its merger", "not used", "on another object"]
-    lines = [[fate, *(f"{counts[fate, one]:,}" for one in ("own", "not used", "other"))] for fate in FATES]
+                counts[way, fates[one], result] += 1
+    head = [
+        "followed by",
+        "the object was",
+        "label on it, its piece or its merger",
+        "not used",
+        "on another object",
+    ]
+    lines = [
+        [way, fate, *(f"{counts[way, fate, one]:,}" for one in ("own", "not used", "other"))]
+        for way in WAYS
+        for fate in FATES
+    ]
     return harness.markdown([head, *lines])
 
 

@@ -108,6 +108,38 @@ def test_split_merged_and_lost_objects_have_no_label_and_are_asked_again(run):
     )  # the old ones still have theirs
 
 
+@pytest.mark.parametrize("kept_by", ["run", ".labels.csv.stopgrad"])
+def test_outlines_that_were_overwritten_still_tell_a_split(run, kept_by):
+    """The sliver is too small to show in the boxes, which are all that the ids have."""
+    write_study(FIELDS, radius=5)  # less than half of the area
+    assert len(classified(run, labels="labels.csv")[0]) == 36
+    for file in Path().glob("*/outlines-*.npz"):
+        file.unlink() if file.parent.name != kept_by else None
+    changed, (_, columns) = mask(radius=9), np.indices(mask().shape)
+    changed[disc(15, 15, 11) & (columns > 21)] = 50
+    save("masks/f0_cp_masks.png", changed)
+    labelled, notes = classified(run, labels="labels.csv")
+    assert len(labelled) == 35
+    assert "1 label not used" in notes
+
+
+def test_the_audit_survives_moved_boxes(run):
+    def boxes(shift):
+        rows = [(f"f{at}.png", x + shift * (at % 3), y, w, h) for at in range(FIELDS) for x, y, w, h in BOXES]
+        return write_rows("boxes.csv", [("file", "x", "y", "w", "h"), *rows[:: 1 - 2 * shift]])
+
+    sg.classify(run, objects=boxes(0), labels="labels.csv", quiet=True)
+    for _ in range(10):
+        figures = suggest(run, 8, "labels.csv", accuracy=85, quiet=True)["this_table"]
+        rows = [(one["id"], true_class(one["id"]), one["asked"]) for one in read_rows("labels.csv")]
+        write_rows("labels.csv", [("id", "label", "asked"), *rows])
+        if figures and figures["stage"] == "done":
+            break
+    assert figures["audited"]
+    assert figures["at_least"] >= 0.85
+    assert sg.classify(run, objects=boxes(1), quiet=True)["this_table"] == figures
+
+
 def test_the_random_sample_survives_a_new_segmentation(run):
     suggest(run, 0, "labels.csv", random=10, quiet=True)
     before = Labelling.open(Inputs.open(run, labels="labels.csv")).record.read()

@@ -12,6 +12,7 @@ from stopgrad.classifiers.audit import Audit, FixedTable
 from stopgrad.classifiers.labels import Ints, lots_of
 from stopgrad.data.files.storage import Stamp, stamp_of
 from stopgrad.data.labels.tracking.history import AUDIT_FILE
+from stopgrad.data.objects.store import Objects
 from stopgrad.data.parts import Part
 from stopgrad.errors import UsageError
 from stopgrad.labels.lots import positions
@@ -75,5 +76,18 @@ class AuditFiles:
         by_name[checksums[by_name] != now] = -1
         by_content = np.where(now != 0, positions(now, checksums), -1)
         by_content[np.isin(by_content, by_name) | (positions(now, now) < 0)] = -1  # a copy is a further image
-        audit.table = table.take(np.where(by_name >= 0, by_name, by_content))
+        audit.table = table.take(self._with_followed(np.where(by_name >= 0, by_name, by_content), checksums))
         return audit
+
+    def _with_followed(self, earlier: Ints, checksums: Ints) -> Ints:
+        """Add to the ``earlier`` rows (N,) those of the objects that had other outlines in the audit."""
+        part, is_gone = self._part, ~np.isin(np.arange(len(checksums)), earlier)
+        if not isinstance(objects := part.store, Objects) or not is_gone.any() or (earlier >= 0).all():
+            return earlier
+        gone, then = (
+            dict(zip(checksums[is_gone].tolist(), np.flatnonzero(is_gone), strict=True)),
+            np.full(len(objects), -1),
+        )
+        for former, rows in objects.former_checksums():
+            then[rows] = np.maximum(then[rows], [gone.pop(one, -1) for one in former.tolist()])
+        return np.where(earlier >= 0, earlier, then[[part.row(i) for i in range(len(part))]])

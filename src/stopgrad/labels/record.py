@@ -92,6 +92,8 @@ class Record:
         self.folder = Folder.find(without_own, has_table)
         self.images, self.own = self.folder.images, own
         self._contents = Contents(self.images.part, root or Path(), RunFolder(run).splits)
+        if (objects := self._contents.objects) is not None:
+            objects.earlier.look_in(run)
         self.ids, self.row_of = self._contents.ids, self._contents.row_of
         workers = 0 if writing else self.images.part.workers  # a server must not fork
         self.audit_files = AuditFiles(self.images.part, workers)
@@ -116,6 +118,7 @@ class Record:
         self._threads = RLock()
         if writing:
             self._remember_objects()
+        self._keep_outlines()
         self._last: tuple[list[Said], KnownLabels] | None = None
 
     @classmethod
@@ -400,6 +403,13 @@ class Record:
             with suppress(OSError):  # labels can be used where nothing can be written
                 keep_objects(self._loaded.folder, self._loaded.settings.data, self.settings)
 
+    def _keep_outlines(self) -> None:
+        """Keep the objects with the run and with the tables, so that their labels can follow them."""
+        if (objects := self._contents.objects) is not None:
+            tables = (table.folder for table in self._layers.tables if table.tracked)
+            for folder in (*[self._places.run] * (self._loaded is not None), *tables):
+                objects.earlier.keep_in(folder)
+
     def _remember_written(self, copied: bool = False) -> None:
         if self.top and self.top.can_write and self.path.exists():
             sharing.share(self._places, self.path, self.finder.columns, self._continued, copied)
@@ -445,6 +455,7 @@ class Record:
                 yield said, current(self.finder, self._layers, [*below, said])
             with suppress(OSError):  # the labels are saved, even if the run cannot be written
                 self._remember_written()
+            self._keep_outlines()
 
     def _write(self, said: Said, changes: Mapping[int, Entry], confirm: bool = False) -> None:
         *others, table = self._layers.tables

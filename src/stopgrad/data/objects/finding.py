@@ -15,7 +15,7 @@ from stopgrad.data.objects.formats import geojson, masks
 from stopgrad.data.objects.outlines import Outlines
 from stopgrad.data.objects.pairing import Sources
 from stopgrad.data.objects.scenes import Scenes
-from stopgrad.data.objects.store import Objects, places_of
+from stopgrad.data.objects.store import Objects
 from stopgrad.data.settings import DataSettings
 from stopgrad.data.skipped import Skipped
 from stopgrad.data.tiles._resolution import side_in, usual_pixel_size
@@ -121,7 +121,7 @@ def _of_file(file: Path, scene: int, sources: Sources, scenes: Scenes) -> dict[i
 
 def _in_order(outlines: Outlines) -> Outlines:
     """Sort objects from the top, whatever their numbers. Of several in one place, the first is kept."""
-    return outlines.take(np.unique(places_of(outlines)[:, [1, 0, 2, 3, 4]], axis=0, return_index=True)[1])
+    return outlines.take(np.unique(outlines.places[:, [1, 0, 2, 3, 4]], axis=0, return_index=True)[1])
 
 
 def _window(found: Mapping[int, Outlines], scenes: Scenes) -> int:
@@ -129,7 +129,7 @@ def _window(found: Mapping[int, Outlines], scenes: Scenes) -> int:
     from scipy.spatial import KDTree  # here, because it would delay every command
 
     scale = {at: _FINE / side_in(scenes.grounds[at], _FINE, scenes.settings.pixel_size) for at in found}
-    extents = np.concatenate([scale[at] * places_of(own)[:, 2:4].max(1) for at, own in found.items()])
+    extents = np.concatenate([scale[at] * own.places[:, 2:4].max(1) for at, own in found.items()])
     if len(sized := extents[extents > 0]):
         usual, large = np.quantile(sized, (0.5, 0.9))
         side = max(NEAR * usual, 1.25 * large, min(FAR * usual, WIDE))

@@ -1,5 +1,6 @@
 """Find objects again after a new segmentation, by their places alone. In doubt, none is found.
 
+This is for tables whose earlier outlines were not kept; ``overlap.py`` has the surer way.
 A *place* is left, top, width, height and area, as in an object's name. Shapes: M earlier places, N objects.
 """
 
@@ -35,7 +36,7 @@ def followed(earlier: Ints, now: Ints, point: float, others: Ints | None = None)
     same = np.array([exact.get(place, -1) for place in places], np.int64)
     if not len(now) or (same[:wanted] >= 0).all():
         return same[:wanted]
-    old, new = _Boxes(np.array(places), point), _Boxes(now, point)
+    old, new = Boxes(np.array(places), point), Boxes(now, point)
     i, j = old.touching(new)
     shared = old.shared(i, new, j)
     fits = shared >= OVERLAP * (old.size[i] + new.size[j] - shared)
@@ -59,14 +60,14 @@ def followed(earlier: Ints, now: Ints, point: float, others: Ints | None = None)
     return found
 
 
-def _areas(one: "_Boxes", i: Ints, other: "_Boxes", j: Ints) -> tuple[Floats, Floats]:
+def _areas(one: "Boxes", i: Ints, other: "Boxes", j: Ints) -> tuple[Floats, Floats]:
     """Return the areas in each pair: of the outlines if both have one, or else of the boxes."""
     has_areas = (one.area[i] > 0) & (other.area[j] > 0)
     return np.where(has_areas, one.area[i], one.size[i]), np.where(has_areas, other.area[j], other.size[j])
 
 
 def _has_further_piece(
-    wholes: "_Boxes", i: Ints, pieces: "_Boxes", j: Ints, is_single: Mask, is_known: Mask
+    wholes: "Boxes", i: Ints, pieces: "Boxes", j: Ints, is_single: Mask, is_known: Mask
 ) -> Mask:
     """Return for each pair whether its whole holds a second piece, which tells of a split or a merger.
 
@@ -86,12 +87,12 @@ def _has_further_piece(
 
 def overlapping(earlier: Ints, now: Ints, point: float) -> Ints:
     """Return those of the places ``now`` that share most of the smaller box with an ``earlier`` one."""
-    old, new = _Boxes(earlier, point), _Boxes(now, point)
+    old, new = Boxes(earlier, point), Boxes(now, point)
     i, j = old.touching(new)
     return np.unique(j[2 * old.shared(i, new, j) >= np.minimum(old.size[i], new.size[j])])
 
 
-class _Boxes:
+class Boxes:
     """The corners, the ``size`` and the ``area`` of the boxes of some places."""
 
     def __init__(self, places: Ints, point: float) -> None:
@@ -99,21 +100,23 @@ class _Boxes:
         self.low, self.high = places[:, :2] - margin, places[:, :2] + places[:, 2:4] + margin
         self.size, self.area = (self.high - self.low).prod(1), places[:, 4]
 
-    def touching(self, other: "_Boxes") -> tuple[Ints, Ints]:
-        """Return the pairs of a box and another in which one is near the centre of its partner."""
+    def touching(self, other: "Boxes") -> tuple[Ints, Ints]:
+        """Return the pairs of a box and another that overlap."""
         (i, j), (back, forth) = self._around(other), other._around(self)
         pairs = np.unique(np.r_[i, forth] * len(other.size) + np.r_[j, back])
-        return np.divmod(pairs, max(1, len(other.size)))
+        i, j = np.divmod(pairs, max(1, len(other.size)))
+        overlaps = self.shared(i, other, j) > 0
+        return i[overlaps], j[overlaps]
 
-    def _around(self, other: "_Boxes") -> tuple[Ints, Ints]:
+    def _around(self, other: "Boxes") -> tuple[Ints, Ints]:
         from scipy.spatial import KDTree  # here, because it would delay every command
 
-        tree, reach = KDTree((other.low + other.high) / 2), (self.high - self.low).max(1) / 2
+        tree, reach = KDTree((other.low + other.high) / 2), (self.high - self.low).max(1)
         near = tree.query_ball_point((self.low + self.high) / 2, reach, p=np.inf)
         own = np.repeat(np.arange(len(near)), list(map(len, near)))
         return own, np.fromiter((at for some in near for at in some), np.int64)
 
-    def shared(self, own: Ints, other: "_Boxes", theirs: Ints) -> Floats:
+    def shared(self, own: Ints, other: "Boxes", theirs: Ints) -> Floats:
         """Return the area that the boxes of each pair have in common."""
         sides = np.minimum(self.high[own], other.high[theirs]) - np.maximum(self.low[own], other.low[theirs])
         return np.asarray(sides.clip(0).prod(1))

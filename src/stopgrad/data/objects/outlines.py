@@ -72,6 +72,11 @@ class Outlines(NamedTuple):
         sums = np.r_[0, np.cumsum(self.runs[:, 2] - self.runs[:, 1], dtype=np.int64)]
         return np.diff(sums[np.r_[0, self.counts.cumsum()]])
 
+    @property
+    def places(self) -> Ints:
+        """Left, top, width, height and area of each object, (N, 5)."""
+        return np.column_stack([self.boxes[:, :2], self.boxes[:, 2:] - self.boxes[:, :2], self.areas])
+
     def take(self, rows: Ints) -> "Outlines":
         """Return some objects, in this order."""
         counts, starts = self.counts[rows], (self.counts.cumsum() - self.counts)[rows]

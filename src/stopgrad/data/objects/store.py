@@ -4,10 +4,10 @@ Shapes: N objects, C channels, S side of a window.
 """
 
 import hashlib
-from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from functools import partial
+from functools import cached_property, partial
 from typing import Any
 
 import numpy as np
@@ -22,6 +22,7 @@ from stopgrad.data.objects.following import followed, overlapping
 from stopgrad.data.objects.outlines import Outlines, painted
 from stopgrad.data.objects.pairing import Sources
 from stopgrad.data.objects.scenes import Scenes
+from stopgrad.data.objects.segmentations import Segmentations
 from stopgrad.data.tiles import recent
 from stopgrad.data.tiles._ground import Points
 from stopgrad.data.tiles._resolution import resampled, side_in
@@ -65,7 +66,7 @@ class Objects(Tiles):
         self.sizes = np.full(len(files), window)
         self.sizes[list(found)] = [side_in(one, window, self.pixel_size) for one in self.grounds.values()]
         self.scene = np.repeat(list(found), [len(own.names) for own in found.values()])
-        self.places = np.concatenate([places_of(own) for own in found.values()])
+        self.places = np.concatenate([own.places for own in found.values()])
         self.x, self.y = self.places[:, 0], self.places[:, 1]
         self.own_ids = Texts(name for own in found.values() for name in own.names.tolist())
         runs, self._runs = np.concatenate([own.runs for own in found.values()]), Blobs()
@@ -84,7 +85,13 @@ class Objects(Tiles):
 
     def __getstate__(self) -> dict[str, Any]:
         """Send a worker what it needs to read the images."""
-        return vars(self) | {"scenes": None, "sources": None}
+        own = {name: value for name, value in vars(self).items() if name != "earlier"}
+        return own | {"scenes": None, "sources": None}
+
+    @cached_property
+    def earlier(self) -> Segmentations:
+        """The other segmentations that are known."""
+        return Segmentations(self)
 
     def name(self, row: int) -> str:
         """The path of the scene, followed by the object's place. Its number would not outlast its mask."""
@@ -192,7 +199,8 @@ class Objects(Tiles):
         """Return the object at each point; -1 if there is none, or several are about equally near."""
         rows, found = np.array(self.rows_of(scene), np.int64), np.full(len(pixels), -1)
         boxes = (
-            self.boxes(rows) + np.outer(self.places[rows, 2] == 0, (-1, -1, 1, 1)) * self._point(scene) / 2
+            self.boxes(rows)
+            + np.outer(self.places[rows, 2] == 0, (-1, -1, 1, 1)) * self.point_side(scene) / 2
         )
         for number, point in enumerate(pixels):
             around = np.flatnonzero(((boxes[:, :2] <= point) & (point < boxes[:, 2:])).all(1)).tolist()
@@ -209,19 +217,30 @@ class Objects(Tiles):
     def rows_of_places(self, scene: int, places: Ints, others: Ints | None = None) -> Ints:
         """Return the object that each place (M, 5) has become, or -1; see `followed`."""
         rows, (distinct, which) = self.rows_of(scene), np.unique(places, axis=0, return_inverse=True)
-        found = followed(distinct, self.places[rows.start : rows.stop], self._point(scene), others)
+        found = followed(distinct, self.places[rows.start : rows.stop], self.point_side(scene), others)
         return np.where(found < 0, -1, found + rows.start)[which.ravel()]
 
     def follow(self, names: Iterable[str], others: Iterable[str] = ()) -> dict[str, int]:
         """Return the row of each earlier object that is still one. ``others`` are all of a segmentation."""
-        wanted = self._by_scene(names)
-        known, found = self._by_scene(others) if wanted else {}, dict[str, int]()
+        wanted, found = self._by_scene(names), dict[str, int]()
+        for scene, own in wanted.items():
+            for earlier in self.earlier.of(scene):
+                rows = dict(zip(map(tuple, earlier.places.tolist()), earlier.rows.tolist(), strict=True))
+                found |= {name: rows[place] for name in [*own] if (place := tuple(own[name])) in rows}
+                wanted[scene] = own = {name: place for name, place in own.items() if name not in found}
+        known = self._by_scene(others) if any(wanted.values()) else {}
         for scene, own in wanted.items():
             places = np.array(list(known[scene].values())) if scene in known else None
-            found |= zip(
-                own, self.rows_of_places(scene, np.array(list(own.values())), places).tolist(), strict=True
-            )
-        return {name: row for name, row in found.items() if row >= 0}
+            now = self.rows_of_places(scene, np.array(list(own.values())), places).tolist() if own else []
+            found |= zip(own, now, strict=True)
+        claims = Counter(found.values())  # those of two segmentations may have become one
+        return {name: row for name, row in found.items() if row >= 0 and claims[row] == 1}
+
+    def former_checksums(self) -> Iterator[tuple[Ints, Ints]]:
+        """Yield the checksums that objects had in other segmentations, and their rows now."""
+        for scene in self.grounds:
+            for places, rows in self.earlier.of(scene):
+                yield object_checksums(self._of_scene[[scene]], places)[rows >= 0], rows[rows >= 0]
 
     def overlapping(self, names: Iterable[str]) -> list[int]:
         """Return the rows of all objects that are mostly where some earlier ones were."""
@@ -229,7 +248,7 @@ class Objects(Tiles):
         for scene, own in self._by_scene(names).items():
             rows, places = self.rows_of(scene), np.array(list(own.values()))
             found += (
-                rows.start + overlapping(places, self.places[rows.start : rows.stop], self._point(scene))
+                rows.start + overlapping(places, self.places[rows.start : rows.stop], self.point_side(scene))
             ).tolist()
         return found
 
@@ -239,7 +258,7 @@ class Objects(Tiles):
             return False
         return bool(object_checksums(self._of_scene[self.scene[[row]]], np.array([earlier[1]])) == checksum)
 
-    def _point(self, scene: int) -> float:
+    def point_side(self, scene: int) -> float:
         """Return the side of the box that stands for a point."""
         return float(self.sizes[scene]) / 5
 
@@ -255,12 +274,6 @@ class Objects(Tiles):
             if (scene := scene_of.get(composed(file))) is not None:
                 found[scene] |= own
         return dict(found)
-
-
-def places_of(outlines: Outlines) -> Ints:
-    """Return left, top, width, height and area of each object, (N, 5)."""
-    boxes = outlines.boxes
-    return np.column_stack([boxes[:, :2], boxes[:, 2:] - boxes[:, :2], outlines.areas])
 
 
 def _faded(inside: NDArray[np.bool_], pixels: Pixels) -> Pixels:

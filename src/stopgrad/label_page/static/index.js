@@ -73,7 +73,7 @@ export class Label {
       one.flag === "skipped" && skipped ? `${one.name} ${number(skipped)}` : one.name, one.href, { title: one.path === "field" ? one.about : worded(one.about), ...(one === entry && { "aria-current": "page" }) },
     )));
     for (const part of [...(entry ? [grid, this.map, this.naming, this.summary] : [this.results]), this.progress, this.questions]) part.draw();
-    this.root.ariaBusy = entry ? grid.isBusy || grid.source.isBusy : store.isChanging || this.results.shares.isLoading;
+    this.root.ariaBusy = entry ? grid.isBusy || Boolean(grid.source?.isBusy) : store.isChanging || this.results.shares.isLoading;
   }
 
   leave() {

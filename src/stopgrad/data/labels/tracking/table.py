@@ -144,6 +144,8 @@ class Table:
         self.tracked = tracked and not self._of_refit  # splits.json describes its images
         self.folder = _hidden_folder(place, scope.run)
         self._placer = Placer(scope.contents)
+        if scope.contents.objects is not None:
+            scope.contents.objects.earlier.look_in(self.folder)
         self._to_read = BEFORE_LABELLING if scope.writing else None
         self._is_first_reading = True
         self._stored: list[bytes] = []
