@@ -15,7 +15,7 @@ def framed(image: Image.Image, box: Frame, side: int, stretch: bool = False) -> 
     image = image.convert("RGB")
     if stretch:
         image = ImageOps.autocontrast(image, cutoff=0.1)
-    scale, line = side / max(image.size), max(1, round(side / 384))
+    scale, line = side / max(image.size), max(1 + (side > 160), side // 384)
     image = ImageOps.contain(image, (side, side), Image.Resampling.BICUBIC)
     for width, colour in ((2 * line, "black"), (line, "yellow")):
         if isinstance(box, Tensor):

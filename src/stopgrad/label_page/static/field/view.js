@@ -6,6 +6,7 @@ import { Pieces } from "./pieces.js";
 
 const DOT = 7, REACH = 10; // px below which an object gets a ring in place of its outline, and that a click may lie from one
 const ROOM = 900; // px² of the canvas for each object, below which the rings shrink
+const MANY = 400, REST = 120; // objects in view from which they are drawn anew only once it has stood for so many ms
 const CLOSE = 60, CLOSEST = 24; // px of an object that is zoomed to, and of one pixel at most
 
 const middleOf = ({ x, y, width, height }) => [x + (width || 1) / 2, y + (height || 1) / 2];
@@ -22,6 +23,8 @@ export class FieldView {
   #base = make("canvas"); // all but the selection, the lasso and the highlight
   #pieces = new Pieces(() => this.redraw());
   #hovered;
+  #drawn = { count: 0 }; // the `box` that the base shows, and the `count` of its objects
+  #moving; // the timer of that rest
 
   /** `clicked` and `hovered` get an object or none, and `lassoed` several. `painted` is called after each change of the view. */
   constructor({ clicked, hovered, lassoed, painted }) {
@@ -78,6 +81,11 @@ export class FieldView {
     this.scale = this.whole * 2 ** (kept / 2);
     const within = (value, px, length) => Math.min(Math.max(value, px / 2 / this.scale), Math.max(length / 2, length - px / 2 / this.scale));
     this.place = { x: within(x, this.width, field.width), y: within(y, this.height, field.height), level: kept };
+    clearTimeout(this.#moving);
+    this.#moving = this.#drawn.count > MANY && this.#drawn.file === field.file && setTimeout(() => {
+      this.#moving = undefined;
+      this.redraw();
+    }, REST);
     this.redraw();
   }
 
@@ -150,20 +158,20 @@ export class FieldView {
   }
 
   #paint() {
-    const wasStale = this.isStale;
-    if (wasStale) this.#paintField(cleared(this.#base, this.width, this.height));
-    this.isStale = false;
-    const context = cleared(this.element, this.width, this.height);
-    context.drawImage(this.#base, 0, 0, this.width, this.height);
+    const isAnew = this.isStale && !this.#moving;
+    if (isAnew) this.#paintField(cleared(this.#base, this.width, this.height));
+    this.isStale &&= !isAnew;
+    const context = cleared(this.element, this.width, this.height), [left, top, right, bottom] = this.#drawn.box;
     context.save();
     this.#enter(context);
+    context.drawImage(this.#base, left, top, right - left, bottom - top);
     if (this.#hovered && !this.gestures.isDragged) this.#stroke(context, this.#shapeOf(this.#hovered), ["#000", 4], ["#fff", 2]);
     for (const one of this.selected.size ? this.field.objects.filter(({ id }) => this.selected.has(id)) : []) {
       this.#stroke(context, this.#shapeOf(one), ["#fff", 8], ["#000", 5.5], [one.colour, 2]);
     }
     context.restore();
     this.gestures.paint(context, "#1560a8");
-    if (wasStale) this.painted();
+    if (isAnew) this.painted();
   }
 
   /** The rarest colour comes last, and so lies on top. */
@@ -172,6 +180,7 @@ export class FieldView {
     this.hasFailed = this.#pieces.paint(context, this.field, this.band, this.box, this.scale);
     const { visible } = this, room = Math.sqrt((this.width * this.height) / ROOM / Math.max(1, visible.length)), isCrowded = room < 0.5;
     this.dot = DOT * Math.min(1, Math.max(0.4, 2 * room));
+    this.#drawn = { file: this.field.file, box: this.box, count: visible.length };
     if (!this.hasOutlines) return;
     const groups = [...Map.groupBy(visible, ({ colour }) => colour).values()].sort((a, b) => b.length - a.length);
     for (const one of groups.flat()) {
@@ -182,11 +191,12 @@ export class FieldView {
         continue;
       }
       const path = this.#shapeOf(one);
-      context.globalAlpha = 0.3;
+      context.globalAlpha = Math.max(one.width, one.height) * this.scale < 3 * DOT ? 0.9 : 0.3; // a small one shows nothing anyway
       if (one.isAnswered) context.fill(path);
-      if (!isCrowded) this.#stroke(context, path, ["#000", one.isAnswered ? 5.5 : 3.5]);
+      context.globalAlpha = 0.3;
+      if (room > 1) this.#stroke(context, path, ["#000", one.isAnswered ? 5.5 : 3.5]);
       context.globalAlpha = 1;
-      this.#stroke(context, path, [one.colour, (one.isAnswered ? 3.5 : 1.8) * (isCrowded ? 0.6 : 1)]);
+      this.#stroke(context, path, [one.colour, (one.isAnswered ? 3.5 : 1.8) * (room > 1 ? 1 : 0.7)]);
     }
   }
 }

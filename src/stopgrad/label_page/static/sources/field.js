@@ -40,7 +40,7 @@ export class Field extends Source {
   tip = make("div", { className: "tip", ariaHidden: "true", hidden: true });
   legend = make("div", { className: "legend", tabIndex: 0 });
   picker = make("div", { className: "field" }, make("div", { className: "plane" }, this.view.element, this.tip), this.legend);
-  panel = [make("p", { className: "note" }, "The objects that you select appear here. Draw around several to select them. The wheel zooms, and Shift+drag moves.")];
+  panel = [make("p", { className: "note" }, "Selected objects appear here. Draw around several. The wheel zooms, and Shift+drag moves.")];
   files = [];
   #asked = {}; // for what the `objects` and their `classes` were asked for last
   #isAsking = false;
