@@ -10,13 +10,15 @@ SET is one of the following, and FOLDER a copy of its repository:
 
 Encoders are adapted to 500 objects of the training fields, as `stopgrad label` does. Labels are drawn from
 --count objects of these fields, and up to --count objects of the other fields are scored. Times are processor
-times. Only those of "objects" include decoding the fields and cutting out each object.
+times. Only those of "objects" include decoding the fields and cutting out each object. Where a
+pass serves many objects, its time is shared among all of them, whether they are drawn or not.
 """
 
 import csv
 import json
 import os
 import shutil
+import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -154,18 +156,17 @@ def main() -> None:
     crops = [[crop(one, side, row) for row in own] for one, own in zip(stores, rows, strict=True)]
     lines = []
     for way in given.ways:
+        count = sum(map(len, rows))
         if way == "objects":
             run, settings = work / "run", {"images": ADAPTED, "brief": True, "quiet": True} | given.settings
             sg.adapt(folders[0], run, objects=named, **settings)
             loaded = load_run(run, "cpu")
             shutil.rmtree(loaded.folder.known_vectors)  # so that all are timed
             parts = [all_images(loaded, {"name": one, "objects": str(named)})[1].part for one in folders]
-            caches = [
-                FullVectors(loaded, one.take(torch.from_numpy(own)), into=())
-                for one, own in zip(parts, rows, strict=True)
-            ]
+            caches = [FullVectors(loaded, one, into=()) for one in parts]
             began = time.process_time()
-            vectors = [cache.array(cache.complete(np.arange(len(cache.part)))) for cache in caches]
+            vectors = [cache.array(cache.complete(own)) for cache, own in zip(caches, rows, strict=True)]
+            count = sum(int(cache.computed.sum()) for cache in caches)
         elif way == "crops":
             pictures = [[pixels for pixels, _ in own] for own in crops]
             adapter = sg.Adapter(images=ADAPTED, brief=True, quiet=True).fit(pictures[0])
@@ -174,8 +175,10 @@ def main() -> None:
         else:
             began = time.process_time()
             vectors = [np.array([measured(*one) for one in own]) for own in crops]
-        each = 1000 * (time.process_time() - began) / sum(map(len, rows))
+        each = 1000 * (time.process_time() - began) / count
+        np.savez(work / way, *vectors, *kinds)
         lines.append([way, *accuracies(vectors, list(kinds), way == "forest"), f"{each:.1f}"])
+        print(*lines[-1], sep="; ", file=sys.stderr)
     head = ["", *(f"from {count} labels, %" for count in LABELS), "ms an object"]
     largest = 100 * np.unique(kinds[1], return_counts=True)[1].max() / len(kinds[1])
     about = f"{len(kinds[1])} scored objects, {largest:.1f} % of them in the largest class."

@@ -1,21 +1,17 @@
 """The encoder for objects, and their pictures."""
 
 import io
-from pathlib import Path
 
 import numpy as np
 import pytest
 import torch
 from PIL import Image
 
-import stopgrad as sg
 from stopgrad.data.thumbnails import pixels_at, thumbnail
 from stopgrad.data.tiles._surroundings import surroundings
 from stopgrad.networks.adapted import RINGS, pool_rings
 
-from ..adaptation.tiny_networks import publish
-from .fields import disc, found, read_rows, write_rows, write_study
-from .test_commands import true_class, truth
+from .fields import disc, found, write_study
 
 
 def test_rings_are_means_that_no_turn_changes():
@@ -25,22 +21,6 @@ def test_rings_are_means_that_no_turn_changes():
     across = (torch.arange(48) + 0.5) / 24 - 1
     deviations = pool_rings(across.square().expand(1, 1, 48, 48))[0].sqrt()
     assert deviations[:2].tolist() == pytest.approx(RINGS[:2], rel=0.03)
-
-
-def test_the_default_is_one_small_network_in_rings(tmp_path, monkeypatch):
-    torch.manual_seed(0)
-    tiny = str(Path(publish("test_resnet", tmp_path, 224)["weights"]).parent)
-    monkeypatch.setattr("stopgrad.adaptation.sources.DEFAULTS", {"never loaded": None, tiny: None})
-    monkeypatch.setattr("stopgrad.adaptation.sources.LOOKED_AT", 16)
-    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda *_: None)
-    write_study(6)
-    summary = sg.adapt("fields", "run", objects="masks", brief=True, views=1, quiet=True)
-    assert summary["adapted"]["encoder"].endswith("/timm/test_resnet@96[1r3,2r3,3r3]")
-    assert not summary["adapted"]["notes"]
-    ids = found("masks").images.ids[:6]
-    labels = write_rows("labels.csv", [("id", "label"), *((name, true_class(name)) for name in ids)])
-    sg.classify("run", "classes.csv", labels=labels, quiet=True)
-    assert all(row["class"] == truth(row) for row in read_rows("classes.csv"))
 
 
 @pytest.mark.parametrize("around", [False, True])

@@ -24,6 +24,8 @@ from stopgrad.data.invariances import ignoring, partly_ignoring
 from stopgrad.data.sources import Dataset, Part
 from stopgrad.data.views import Views
 from stopgrad.errors import UsageError
+from stopgrad.evaluation.blocks import of_objects
+from stopgrad.evaluation.forward import Forward
 from stopgrad.evaluation.passes import Passes, Version, Way, viewed, whole
 from stopgrad.evaluation.shares import Shares
 from stopgrad.networks.adapted import Joined, Source
@@ -165,6 +167,8 @@ class Features:
         The frozen vector is computed for ``published_views``, the first of them; elsewhere it is 0.
         """
         settings, framing, network = self.settings, Framing.of(self.settings), Joined(self.sources)
+        if network.block_size:
+            return _finite(self._of_objects(part, rows, views, strength))
         square = whole(settings.view_size, settings.resize.but(trim=NO_BORDER))
         ways: list[Way] = []
         for view in views:
@@ -179,8 +183,15 @@ class Features:
         features[..., :layers] = torch.stack(made[: len(views)], dim=1)
         for view, vectors in enumerate(made[len(views) :]):
             features[:, view, layers:] = vectors
-        if not features.sum().isfinite():
-            raise UsageError("--weights: a network gives NaN or infinity for these images; use other weights")
+        return _finite(features)
+
+    def _of_objects(self, part: Part, rows: Tensor, views: Sequence[int], strength: Strength) -> Tensor:
+        """Do `of` for crowded fields. The objects of a block share a view, so "both" means "strong"."""
+        settings, began = self.settings, time.perf_counter()
+        mild, strong = make_views(settings.window_size, settings.ignore, self.guessed, settings.data.spectral)
+        versions = [(mild if strength == "mild" else strong, settings.seed, n) if n else None for n in views]
+        features = of_objects(Forward(self.passes.device), Joined(self.sources), part, rows, versions)
+        self.passes.seconds += time.perf_counter() - began
         return features
 
     def in_steps(
@@ -251,6 +262,12 @@ class Features:
 
     def _view(self, view: int, strength: Strength, size: int) -> Version:
         return view_of(self.settings, self.guessed, view, strength, size)
+
+
+def _finite(features: Tensor) -> Tensor:
+    if not features.sum().isfinite():
+        raise UsageError("--weights: a network gives NaN or infinity for these images; use other weights")
+    return features
 
 
 def view_of(

@@ -13,7 +13,7 @@ from torch import Tensor
 from torch.nn.functional import normalize
 
 from stopgrad.adaptation.features import Strength, is_mild
-from stopgrad.adaptation.rule import Mixture, weight_of
+from stopgrad.adaptation.rule import FOR_OBJECTS, Mixture, weight_of
 from stopgrad.adaptation.share import DETAILED, Evidence, confusion, familiarity, recognition
 from stopgrad.evaluation._nearest import nearest
 from stopgrad.methods.predictors.fixed_point import PairMoments, Solution, leading_axes
@@ -23,6 +23,8 @@ RANK = 768
 """R: the number of principal components that the solver gets."""
 NEIGHBOURS, IMAGES_A_NEIGHBOUR = 4, 25
 """Number of similar images that also count as views of an image. Small sets get fewer."""
+DAMPED = 0.1
+"""Share of a layer's mean deviation that is added to that of each feature, before it is standardised."""
 
 
 class Candidate(NamedTuple):
@@ -169,14 +171,24 @@ class Sample:
             for number, layer, *_ in self.layers
             if candidate.source in (None, number)
         }
-        return self.reduced_by(weights, rank)
+        return self.reduced_by(weights, rank, standardised=candidate.layers in FOR_OBJECTS)
 
-    def reduced_by(self, weights: Mapping[tuple[int, str], float], rank: int = RANK) -> "Reduced":
-        """Do the same for weights by the number of the source and the layer."""
+    def reduced_by(
+        self, weights: Mapping[tuple[int, str], float], rank: int = RANK, standardised: bool = False
+    ) -> "Reduced":
+        """Do the same for weights by the number of the source and the layer.
+
+        If ``standardised``, all features of a layer count about equally. A few of a transformer's would
+        otherwise make up most of its variance.
+        """
         scale = torch.zeros_like(self.centre)
         for number, layer, columns, deviation in self.layers:
             if deviation:
                 scale[columns] = weights.get((number, layer), 0.0) / deviation
+            if deviation and standardised:
+                own = self.features[:, 0, columns].std(0, correction=0)
+                factors = 1 / (own + DAMPED * own.mean())
+                scale[columns] *= factors * deviation / (own * factors).norm()
         used = scale.nonzero()[:, 0] if scale.any() else torch.arange(1)
         rows = self.features.flatten(0, 1).index_select(1, used).sub_(self.centre[used]).mul_(scale[used])
         axes = leading_axes(rows, rank, torch.Generator().manual_seed(self.seed))

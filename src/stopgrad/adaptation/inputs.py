@@ -13,11 +13,11 @@ from stopgrad._utils.resize import NO_BORDER
 from stopgrad.adaptation import detail
 from stopgrad.adaptation._versions import rule_options
 from stopgrad.adaptation.features import Cache, Features, make_views, pool_of
-from stopgrad.adaptation.for_objects import sized_for, with_object_defaults
+from stopgrad.adaptation.for_objects import sampled_at_once, with_object_defaults
 from stopgrad.adaptation.framing import Framing, find_focus, find_trim
 from stopgrad.adaptation.guesses import LabelledPart, contradicted
 from stopgrad.adaptation.overhead import measure_overhead
-from stopgrad.adaptation.plan import HALF, Plan
+from stopgrad.adaptation.plan import HALF, SHARES, Plan
 from stopgrad.adaptation.rule import Traits, layers_of
 from stopgrad.adaptation.sources import (
     DEFAULTS,
@@ -72,11 +72,11 @@ class AdaptInputs:
             if data.names_batches and not (dataset.partition and dataset.partition.batches):
                 raise no_batches(data)
             settings = settings.but(data=settings.data.but(**dataset.decided))
-            window = settings.data.window if settings.data.objects else None
-            find = partial(find_sources, settings.sources, settings.drop_registers, smallest=bool(window))
+            find = partial(
+                find_sources, settings.sources, settings.drop_registers, only_one=bool(data.objects)
+            )
             found, notes = on_first(fabric, find)
-            if window:
-                settings, found = with_object_defaults(settings), sized_for(window, found)
+            settings, found = with_object_defaults(settings, found, dataset)
         return cls(settings, fabric, dataset, found, notes, passes_on(fabric.device, settings.data.workers))
 
     def download(self) -> float:
@@ -150,7 +150,8 @@ class AdaptInputs:
         if self._traits is None:
             number, images = judge_of(self.found), self._images(PATCH_IMAGES, framing)
             free = replace(self.found[number], settings=self.found[number].settings.but(size=None))
-            source = self._source(number, free.size_at(HALF), or_published=True)
+            share = SHARES[-1] if self.given.data.objects else HALF  # their windows are small
+            source = self._source(number, free.size_at(share), or_published=True)
             if free.is_patches:
                 self._fitted_patches(source, framing)
             self._traits = look(source, self.dataset.train, images, self.passes, framing)
@@ -241,7 +242,9 @@ class AdaptInputs:
         first = self.found[0]
         side = max(size, first.settings.size or first.published.size)
         shrunk = size if number else None  # decoding at full size is measured once
-        return self.passes.pace(Joined([source]), self.dataset.train, shrunk, *versions, side=side)
+        inside, outside = self.passes.pace(Joined([source]), self.dataset.train, shrunk, *versions, side=side)
+        at_once = sampled_at_once(self.given, self.dataset)
+        return inside / at_once, outside / at_once
 
     def _at_half(self, number: int) -> Source:
         """Load a source to measure its speed. One that takes only its full size keeps it from now on."""
@@ -252,7 +255,7 @@ class AdaptInputs:
         return source
 
     def _source(self, number: int, size: int, or_published: bool = False) -> Source:
-        one = self.found[number]
+        one, layers = self.found[number], self.given.layers
         if number not in self._loaded or self._loaded[number].name.size != size:
             try:
                 source = one.load(size, self.dataset.channels, one.download is None or one.download.done)
@@ -260,7 +263,7 @@ class AdaptInputs:
                 if not or_published:
                     raise
                 return self._source(number, one.published.size)
-            source.name = source.name._replace(layers=layers_of(source.family, self.given.layers == "rings"))
+            source.name = source.name._replace(layers=layers_of(source.family, layers))
             self._loaded[number] = self._ready(source)
         return self._loaded[number]
 

@@ -172,7 +172,7 @@ class Plan:
         """Time to fit the cheap head. The quickest pretrained source stands for its network."""
         pretrained = [number for number, one in enumerate(self.sources) if not one.is_patches]
         paces = [self._pace(number, min(cheap.SIZE, self.sizes[number])) for number in pretrained]
-        is_cheap = self.given.layers == "rings" and len(self.sources) == 1
+        is_cheap = self.given.layers == "fields" or (self.given.layers == "rings" and len(self.sources) == 1)
         passes = min(self.images, SAMPLE) * (self.given.fast + (not is_cheap))
         return passes * (min(paces) + self.reading) if paces else 0.0
 
@@ -244,6 +244,8 @@ class Plan:
             )
         if self.given.omits_details:
             lines.append("fine details are left out, which is faster (to keep them, add --set detail=full)")
+        if self.given.layers == "fields":
+            lines.append("each pass serves many objects (for one each, add --set layers=rings)")
         lines += self.shortfall
         lines += risks(self.settings, self.sources[0])
         lines += describe_framing(self.settings)

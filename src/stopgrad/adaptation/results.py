@@ -20,8 +20,10 @@ from stopgrad.adaptation.comparison import compare, pictures
 from stopgrad.adaptation.fast import made_fast
 from stopgrad.adaptation.features import Features, Unfinished, make_views
 from stopgrad.adaptation.fit import Embedded, Fitted
+from stopgrad.adaptation.for_objects import crowd
 from stopgrad.adaptation.labels import save_label_map
 from stopgrad.adaptation.plan import REPORT, held_out
+from stopgrad.adaptation.rule import FOR_OBJECTS
 from stopgrad.config.adapt import AdaptSettings, checkpoint_settings
 from stopgrad.data.sample import ViewSample
 from stopgrad.data.sources import ArrayPart, Dataset
@@ -106,6 +108,7 @@ def _write(
         train, unlabelled = parts.get("probe", fitted.pool), None if "probe" in parts else views
         left = _time_to_compare(started, limit, len(h))
         compared = compare(features, result, published, train, parts["test"], unlabelled, left, folder)
+        compared["result"]["images_per_second"] *= _at_once(features)
     nodes = dict.fromkeys(LAYERS, spread)
     about = _about(features, fitted, result, parts) | {"batches": batch_effects}
     if left_out := len(h) - len(parts["test"].adapted):
@@ -137,9 +140,8 @@ def _keep_for_later(
     features.cache.write("kept-for", None)
     batches = [(one.images, one.adapted) for one in (pool, *parts.values())]
     keep_vectors(folder, batches, began, features.settings.device)
-    is_cheap = (
-        features.settings.layers == "rings" and len(features.sources) == 1
-    )  # it reads early layers only
+    layers = features.settings.layers
+    is_cheap = layers == "fields" or (layers == "rings" and len(features.sources) == 1)
     if not is_cheap and (cheap := fit_cheap_head(encoder, pool.images, pool.adapted, features.passes.device)):
         cheap.save(folder)
     features.cache.write("kept-for", weights)
@@ -226,7 +228,13 @@ def _speed(features: Features, result: Prepared, compared: dict[str, Any] | None
     if compared is not None:
         return float(compared["result"]["images_per_second"])
     passes = features.passes
-    return 1 / passes.pace(result.on(passes.device), features.dataset.train, result.size, result.unchanged)[0]
+    seconds = passes.pace(result.on(passes.device), features.dataset.train, result.size, result.unchanged)[0]
+    return _at_once(features) / seconds
+
+
+def _at_once(features: Features) -> float:
+    """Return the number of images that one pass of the encoder serves."""
+    return crowd(features.dataset) if features.settings.layers == "fields" else 1.0
 
 
 def _diagnose(
@@ -278,7 +286,7 @@ def _save(
 
 
 def _save_views(settings: AdaptSettings, dataset: Dataset, folder: RunFolder) -> ViewSample:
-    mild, _ = make_views(settings.window_size, settings.ignore, {}, centred=settings.layers == "rings")
+    mild, _ = make_views(settings.window_size, settings.ignore, {}, centred=settings.layers in FOR_OBJECTS)
     sample = ViewSample.of(dataset, mild, settings.resize, settings.seed)
     sample.show(folder.sheet)
     return sample

@@ -14,8 +14,10 @@ from torch.nn.functional import normalize
 from stopgrad.adaptation._versions import rule_options
 from stopgrad.config.adapt import AdaptSettings, Layers
 from stopgrad.data.arrangement import ALIGNED, cosines
+from stopgrad.errors import UsageError
 from stopgrad.methods.predictors.fixed_point import POWER, RIDGE
 from stopgrad.networks.adapted import OUTPUT, Family
+from stopgrad.networks.regions import PIXELS, SHAPE
 
 Mixture = Layers | Literal["mixed"]
 MIXTURES: dict[Layers, dict[Family, dict[str, float]]] = {
@@ -45,6 +47,12 @@ RINGS: dict[Family, dict[str, float]] = {
     "patches": {"1r3": 1},
 }
 """The same for a thing in the middle and its surroundings, however they are turned. No mixture has these."""
+FIELDS: dict[Family, dict[str, float]] = {
+    "transformer": {"4m3": 1, "3m3": 1, PIXELS: 0.64, SHAPE: 0.35},
+    "convolutional": {"3m3": 1, "2m3": 1, "1m3": 1, PIXELS: 1, SHAPE: 0.43},
+}
+"""The same for the objects of a block."""
+FOR_OBJECTS: dict[Mixture | None, dict[Family, dict[str, float]]] = {"rings": RINGS, "fields": FIELDS}
 MINOR = 0.3
 """Factor for the weights of all sources but the first, for objects."""
 WEIGHTINGS: dict[Mixture, tuple[float, float]] = {
@@ -53,6 +61,7 @@ WEIGHTINGS: dict[Mixture, tuple[float, float]] = {
     "shapes": (RIDGE, POWER),
     "textures": (RIDGE, POWER),
     "rings": (2.0, 1.5),
+    "fields": (30.0, 0.5),
 }
 """The ridge and the power of the solver."""
 VARIED, SYMMETRIC = 38.0, {"rotation": 0.012, "flip": 0.005}
@@ -116,7 +125,7 @@ def weight_of(layers: Mixture, source: int, family: Family, layer: str, alignmen
             for one, share in shares.items()
         )
         return float(sum(parts) ** 0.5)
-    weight = (RINGS if layers == "rings" else MIXTURES[layers]).get(family, {OUTPUT: 1.0}).get(layer, 0.0)
+    weight = (FOR_OBJECTS.get(layers) or MIXTURES[layers]).get(family, {OUTPUT: 1.0}).get(layer, 0.0)
     return weight * MINOR if layers == "objects" and source else weight
 
 
@@ -128,9 +137,19 @@ def _variance(layers: Layers) -> float:
     )
 
 
-def layers_of(family: Family, rings: bool = False) -> tuple[str, ...]:
-    """Return all layers of a network that any mixture uses, or its ``rings``; its own vector first."""
-    kinds = [RINGS] if rings else MIXTURES.values()
+def layers_of(family: Family, layers: Layers | None = None) -> tuple[str, ...]:
+    """Return all layers of a network that any mixture uses, or those for objects; its own vector first.
+
+    Raises:
+        UsageError: for the layers "fields" of a network without feature maps.
+    """
+    if layers == "fields":  # the own vector would be that of the whole block, so the last map stands for it
+        if family not in FIELDS:
+            raise UsageError(
+                "layers=fields: not possible with a network that shows no feature maps; remove it"
+            )
+        return tuple(FIELDS[family])
+    kinds = [RINGS] if layers == "rings" else MIXTURES.values()
     return OUTPUT, *sorted({layer for one in kinds for layer in one.get(family, ())} - {OUTPUT})
 
 

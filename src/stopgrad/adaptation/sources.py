@@ -99,11 +99,11 @@ class FoundSource:
 
 
 def find_sources(
-    given: Sequence[SourceSettings], drop_registers: bool = False, smallest: bool = False
+    given: Sequence[SourceSettings], drop_registers: bool = False, only_one: bool = False
 ) -> tuple[list[FoundSource], list[str]]:
     """Find the given sources, or else the default ones that can be had. No weights are downloaded.
 
-    With ``smallest``, only the last default network is used, or without it the patch features.
+    With ``only_one``, only the first of the default ones that can be had is used.
 
     Returns:
         The sources, the patch features last, and a line about default networks that are left out.
@@ -114,8 +114,8 @@ def find_sources(
     if given:
         return sorted((_find(one, drop_registers) for one in given), key=lambda one: one.is_patches), []
     found, missing = list[FoundSource](), {}
-    for name in (*DEFAULTS, PATCHES)[-2 if smallest else 0 :]:
-        if smallest and found:
+    for name in (*DEFAULTS, PATCHES):
+        if only_one and found:
             break
         try:
             found.append(_find(SourceSettings(weights=name)))
@@ -123,7 +123,7 @@ def find_sources(
             missing[name] = error.reason
     if not missing:
         return found, []
-    rest = "the patch features alone, which is much less accurate" if len(found) == 1 else "the others"
+    rest = "the patch features alone, which is much less accurate" if found[0].is_patches else "the others"
     reason = next(iter(missing.values()))
     # `Run.fallback_notes` finds this note by its first words
     return found, [f"Could not get {' and '.join(missing)} ({reason}). Working from {rest}."]

@@ -15,7 +15,7 @@ from stopgrad.errors import UsageError
 from stopgrad.networks.encoders import Encoder
 from stopgrad.stored.run import ADAPT
 
-Layers = Literal["objects", "shapes", "textures", "rings"]
+Layers = Literal["objects", "shapes", "textures", "rings", "fields"]
 Detail = Literal["low", "medium", "full"]
 
 
@@ -52,8 +52,8 @@ class AdaptSettings(StoredSettings):
     choose_by: Literal["auto", "rule"] = "auto"
     """auto: any labels choose and improve the head. rule: labels are used for the report alone."""
     layers: Layers | None = None
-    """Which layers and places of the networks are read. null: a mixture of the first three, or rings
-    with data.objects."""
+    """Which layers and places of the networks are read. null: a mixture of the first three. With
+    data.objects: fields if these are crowded, and else rings."""
     published_share: float | None = Field(None, ge=0, le=1)
     """Share of the vectors' variance that is the frozen network's own vector. null: chosen for the images."""
     detail: Detail | None = None

@@ -360,6 +360,11 @@ class FilePart(_Part):
         """Return the row of image ``i`` in the store."""
         return int(self._rows.numpy()[i])
 
+    @property
+    def rows(self) -> Ints:
+        """The rows of all images in the store."""
+        return self._rows.numpy()
+
     def read_ahead(self, images: Iterable[int]) -> AbstractContextManager[None]:
         """Return a context in which these images are decoded, about in this order. It speeds up buckets."""
         rows = (self.row(int(i)) for i in images)

@@ -7,7 +7,7 @@ Shapes: N images, D width of the vectors.
 
 from collections.abc import Collection, Iterator, Sized
 from contextlib import closing, suppress
-from functools import partial
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
@@ -18,12 +18,15 @@ from torch import Tensor
 from stopgrad._utils.progress import note, phase
 from stopgrad.data.decoding.decode import UnreadableImage
 from stopgrad.data.files.caches.file_checks import Ints
+from stopgrad.data.objects.blocks import blocks_of, objects_of
+from stopgrad.data.parts import FilePart
 from stopgrad.data.sources import Part
 from stopgrad.embedding.compute import Round, Rounds
 from stopgrad.embedding.keys import NO_CONTENT, NO_KEY, content_key, fingerprint, keys_of
 from stopgrad.embedding.squares import Squares
 from stopgrad.embedding.vector_store import AGAIN, Records, VectorStore
 from stopgrad.errors import UsageError
+from stopgrad.evaluation.blocks import for_blocks
 from stopgrad.evaluation.shares import Shares
 from stopgrad.evaluation.vector_files import Floats
 from stopgrad.runs.loading import Layer, LoadedRun
@@ -110,12 +113,21 @@ class VectorCache:
         missing, contents = on_first(fabric, lambda: (self._missing(rows), self.store.contents))
         if not (left := len(missing)):
             return 0
-        own = missing[Shares(fabric.global_rank, fabric.world_size).of(left)]
+        if self._blocks is None:
+            own = missing[Shares(fabric.global_rank, fabric.world_size).of(left)]
+        else:
+            own = missing[self._blocks[missing] % fabric.world_size == fabric.global_rank]
         squares = Squares(self.part, own, embedder.size, embedder.resize, fast, self.how, contents)
         with freed_memory_kept(), closing(Rounds(self.loaded, layer, squares, self._keys)) as rounds:
             while left and not len(stops):
                 left -= on_first(fabric, partial(self._save, to_first(fabric, rounds.next(stops))))
         return left
+
+    @cached_property
+    def _blocks(self) -> Ints | None:
+        """The `blocks_of` the objects, if the encoder takes blocks."""
+        is_object = isinstance(self.part, FilePart) and objects_of(self.part)
+        return blocks_of(self.part) if is_object and for_blocks(self.loaded.encoder, self.part) else None
 
     def complete(self, rows: Ints, title: str = "Embedding") -> Ints:
         """Do `compute` with a progress bar, and return the ``rows`` that have a vector.
@@ -123,12 +135,13 @@ class VectorCache:
         A signal takes effect after the vectors so far have been saved.
         """
         on_first(self._fabric, self.refresh)
-        if count := on_first(self._fabric, lambda: len(self._missing(rows))):
-            with phase(title, len(rows), len(rows) - count), noted_signals() as stops:
+        count, total = on_first(self._fabric, partial(self._counts, rows))
+        if count:
+            with phase(title, total, total - count), noted_signals() as stops:
                 left = self.compute(rows, stops)
             if stops:
                 if self._fabric.is_global_zero and self.store.saves:
-                    note(f"stopped after {len(rows) - left:,} of {len(rows):,} images; {AGAIN}")
+                    note(f"stopped after {total - left:,} of {total:,} images; {AGAIN}")
                 obey(stops[0])
         return rows[self.store.find(self._keys[rows]) >= 0]
 
@@ -159,8 +172,20 @@ class VectorCache:
         return self.store.records[self.store.find(self._keys[rows])]
 
     def _missing(self, rows: Ints) -> Ints:
-        lacking = rows[(self.store.find(self._keys[rows]) < 0) & ~np.isin(rows, list(self.unreadable))]
+        """Return the rows that lack a vector, and then all others whose vectors the same passes give."""
+
+        def without_vector(rows: Ints) -> Ints:
+            return rows[(self.store.find(self._keys[rows]) < 0) & ~np.isin(rows, list(self.unreadable))]
+
+        if len(lacking := without_vector(rows)) and self._blocks is not None:
+            beside = np.flatnonzero(np.isin(self._blocks, self._blocks[lacking]))
+            lacking = np.concatenate([lacking, without_vector(beside)])
         return lacking[np.sort(np.unique(lacking, return_index=True)[1])]
+
+    def _counts(self, rows: Ints) -> tuple[int, int]:
+        """Return the number of vectors that `compute` will make, and that together with the other rows."""
+        missing = self._missing(rows)
+        return len(missing), len(rows) + int((~np.isin(missing, rows)).sum())
 
     def _save(self, made: list[Round]) -> int:
         """Save the rounds of all processes, and return the number of their images."""

@@ -13,14 +13,20 @@ from torch import Tensor
 
 from stopgrad._utils import progress
 from stopgrad._utils.devices import send
+from stopgrad.data.decoding.decode import UnreadableImage
 from stopgrad.data.files.caches.file_checks import Ints
+from stopgrad.data.objects.blocks import blocks_of, grouped, read_block
+from stopgrad.data.parts import FilePart
 from stopgrad.data.views import scaled
-from stopgrad.embedding.squares import Seen, Squares
+from stopgrad.embedding.keys import content_key
+from stopgrad.embedding.squares import Seen, Squares, loss_of
 from stopgrad.embedding.static_batches import StaticBatches, has_static_batches, static_size
 from stopgrad.embedding.vector_store import RECORD, Records
 from stopgrad.errors import ReadFailure
+from stopgrad.evaluation.blocks import for_blocks, of_block
 from stopgrad.evaluation.measures import Embedder
 from stopgrad.evaluation.vector_files import Floats, rows_at_once
+from stopgrad.networks.adapted import Adapted
 from stopgrad.runs.loading import Layer, LoadedRun
 
 SECONDS = 10.0
@@ -54,16 +60,17 @@ class Rounds:
         self._unreadable: dict[int, str] = {}
         self._is_static = has_static_batches(self._embedder.device)
         self._read = squares.read(for_gpu=self._is_static)
-        self._batches = self._batched(len(squares.rows))
+        body = for_blocks(self._network, squares.part)
+        self._batches = self._of_blocks(body, squares) if body else self._batched(len(squares.rows))
 
     def next(self, stops: Sized) -> Round:
         """Work for `SECONDS`, or until the vectors fill a block, or until ``stops`` is no longer empty."""
         end, new, vectors, failure = time.monotonic() + SECONDS, list[Seen](), list[Tensor](), None
         try:
-            for own, pixels in self._batches:
+            for own, made in self._batches:
                 if own:
                     new += own
-                    vectors.append(self._embed(pixels))
+                    vectors.append(made)
                     progress.advance(len(own) * self._embedder.shares.world)
                 full = bool(own) and len(new) >= rows_at_once(vectors[0].shape[1])
                 if len(stops) or full or time.monotonic() >= end:
@@ -72,9 +79,9 @@ class Rounds:
             failure = error
         joined = torch.cat(vectors).cpu().numpy() if new else np.empty((0, 0), np.float32)
         rows, recognised = [seen.row for seen in new], self._records(self._recognised)
-        made = Round(rows, self._records(new), joined, recognised, self._unreadable, failure)
+        done = Round(rows, self._records(new), joined, recognised, self._unreadable, failure)
         self._recognised, self._unreadable = [], {}
-        return made
+        return done
 
     def close(self) -> None:
         """Stop the readers."""
@@ -84,7 +91,7 @@ class Rounds:
         return np.array([(self._keys[row], content, cut, loss) for row, content, cut, loss in images], RECORD)
 
     def _batched(self, left: int) -> Iterator[tuple[list[Seen], Tensor]]:
-        """Yield images and their pixels. While a batch fills, it yields none, so that a round can end."""
+        """Yield images and their vectors. While a batch fills, it yields none, so that a round can end."""
         size, waiting, held = batch_size(self._embedder), list[Seen](), list[Tensor]()
         for pixels, new, recognised, unreadable in self._read:
             left -= len(new) + len(recognised) + len(unreadable)
@@ -96,9 +103,30 @@ class Rounds:
                 held.append(pixels)
             while len(waiting) >= (size if left else 1):
                 joined = torch.cat(held) if len(held) > 1 else held[0]
-                yield waiting[:size], joined[:size]
+                yield waiting[:size], self._embed(joined[:size])
                 waiting, held = waiting[size:], [joined[size:]]
             yield [], pixels[:0]
+
+    def _of_blocks(self, body: Adapted, squares: Squares) -> Iterator[tuple[list[Seen], Tensor]]:
+        """Do `_batched` for the objects of crowded fields."""
+        asked = squares.part.take(torch.from_numpy(squares.rows))
+        assert isinstance(asked, FilePart)
+        for group in grouped(blocks_of(asked)):
+            rows, new, vectors = squares.rows[group].tolist(), list[Seen](), torch.empty(0)
+            try:
+                contents = [content_key(squares.part, row, squares.how) for row in rows]
+                pixels, masks = read_block(asked, group, body.sources.block_size)
+            except UnreadableImage as error:
+                self._unreadable |= dict.fromkeys(rows, str(error))
+            else:
+                is_new = [not squares.has_vector(content) for content in contents]
+                for row, content, lacks in zip(rows, contents, is_new, strict=True):
+                    seen = Seen(row, content, False, loss_of(squares.part, row))
+                    (new if lacks else self._recognised).append(seen)
+                progress.advance((len(rows) - len(new)) * self._embedder.shares.world)
+                if new:
+                    vectors = of_block(self._embedder.forward, body, pixels, masks[torch.tensor(is_new)])
+            yield new, vectors
 
     def _embed(self, pixels: Tensor) -> Tensor:
         """Return the vectors of a batch. Those of a static one stay on the device."""

@@ -91,7 +91,7 @@ class Squares:
             except UnreadableImage as error:
                 unreadable[row] = str(error)
                 continue
-            if self._has_vector(seen.content):
+            if self.has_vector(seen.content):
                 recognised.append(seen)
             else:
                 new.append(seen)
@@ -102,7 +102,7 @@ class Squares:
         """Decode an image. One that has a vector is needed only to check its border and for damage."""
         before = stamps(files := part.files(row))
         content, shrink = content_key(part, row, self.how), None
-        if self.fast or self._has_vector(content):
+        if self.fast or self.has_vector(content):
             side = self.resize.before_trim(self.resize.before_crop(self.size))
             shrink = partial(shrink_to, -(-side // 2))  # it leaves twice the side that it is given
         image = part.decode(row, shrink)
@@ -112,7 +112,8 @@ class Squares:
         cut = is_framed and is_cut_off(torch.from_numpy(image), self.resize)
         return image, Seen(row, content, cut, loss_of(part, row))
 
-    def _has_vector(self, content: int) -> bool:
+    def has_vector(self, content: int) -> bool:
+        """Whether a vector is saved for a content key."""
         place = self.contents.searchsorted(content)
         return bool(place < len(self.contents) and self.contents[place] == content)
 

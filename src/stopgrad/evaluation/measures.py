@@ -24,6 +24,7 @@ from stopgrad.data.own_views import AnyViews
 from stopgrad.data.parts import SamplePart, fixed_permutation
 from stopgrad.data.sources import ArrayPart, Part
 from stopgrad.diagnostics.submodules import mode
+from stopgrad.evaluation.blocks import for_blocks, of_objects
 from stopgrad.evaluation.forward import Forward
 from stopgrad.evaluation.modes import has_modes, last_linear, measure_modes
 from stopgrad.evaluation.shares import ALONE, Shares
@@ -106,6 +107,8 @@ class Embedder:
         The last entry holds the normalised pixels (N, C * side * side), with at most `PIXELS` per side. All
         are computed in one pass, so that files are decoded only once.
         """
+        if any(for_blocks(encoder, part) for encoder in encoders):
+            return [*(self.outputs(encoder, part) for encoder in encoders), *self.features((), part)]
 
         def embed(images: Tensor) -> list[Tensor]:
             return [
@@ -126,6 +129,8 @@ class Embedder:
     @torch.no_grad()
     def outputs(self, network: nn.Module, part: Part) -> Tensor:
         """Return the outputs (N, D) of a network in evaluation mode for every image of a part, in order."""
+        if len(part) and (body := for_blocks(network, part)):
+            return of_objects(self.forward, body, part, torch.arange(len(part)))[:, 0]
         return self._outputs(network, self._shown(part), len(part))
 
     @torch.no_grad()

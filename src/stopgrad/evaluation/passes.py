@@ -17,7 +17,8 @@ from torch import Tensor
 from stopgrad._utils import progress
 from stopgrad._utils.resize import Resize, resize_square
 from stopgrad.data.decoding.decode import shrink_to
-from stopgrad.data.parts import fixed_permutation
+from stopgrad.data.objects.blocks import objects_of, shuffled
+from stopgrad.data.parts import FilePart, fixed_permutation
 from stopgrad.data.sources import Part
 from stopgrad.data.views import Views, evaluation_view
 from stopgrad.data.workers.parallel import own_processors
@@ -54,7 +55,12 @@ def viewed(views: Views, seed: int, number: int) -> Version:
 
 
 def drawn(part: Part, count: int) -> Tensor:
-    """Return the rows of at most ``count`` images, in a fixed random order; a stream keeps its own order."""
+    """Return the rows of at most ``count`` images, in a fixed random order; a stream keeps its own order.
+
+    Objects come a few neighbours at a time, since these can share a pass.
+    """
+    if isinstance(part, FilePart) and objects_of(part):
+        return shuffled(part)[:count]
     return (torch.arange(len(part)) if part.is_stream else fixed_permutation(len(part)))[:count]
 
 

@@ -13,6 +13,7 @@ from stopgrad.data.files.storage import Place, is_folder
 from stopgrad.data.finding.data_names import data_name, folder_of
 from stopgrad.data.sources import DataSettings, load_all
 from stopgrad.errors import ReadFailure, UsageError
+from stopgrad.evaluation.blocks import refuse_blocks
 from stopgrad.exports import Format, export_encoder, sample_files
 from stopgrad.jobs.inputs import Inputs, data_settings, job
 from stopgrad.networks.adapted import ADAPTED
@@ -62,6 +63,7 @@ def export(
     local_output(out)
     inputs = Inputs.open(run, data, device="cpu", model=model, precision=None, any_inputs=True)
     loaded = inputs.loaded
+    refuse_blocks(loaded.encoder, "export")
     if format == "timm" and loaded.encoder.settings.name.startswith(ADAPTED):
         command = student_command(Run(loaded.folder.path), str(loaded.folder.path))
         raise UsageError(

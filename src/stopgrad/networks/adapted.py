@@ -4,11 +4,12 @@ It is built from its name, such as ``adapted/256/timm/resnet18@128[2c4,out]+patc
 the vectors, and for each source its network, its image size and its layers. The layer ``out`` is the
 network's own vector. ``2c4`` is the feature map at the second of four depths, of which the central half
 (``c``, or ``a`` for all) is averaged over 4 x 4 cells. ``2r3`` averages it in three `RINGS` around its
-middle. ``@224:16,16,16,16`` leaves out so many pixels of the encoder's image at the top, the bottom, the left
-and the right. An ``r`` after the layers takes the signed square roots of their features, in which a few
-strong ones dominate less. Stored runs depend on this meaning.
+middle. ``2m3`` averages it in and around each object of a block, see `stopgrad.networks.regions`.
+``@224:16,16,16,16`` leaves out so many pixels of the encoder's image at the top, the bottom, the left and the
+right. An ``r`` after the layers takes the signed square roots of their features, in which a few strong ones
+dominate less. Stored runs depend on this meaning.
 
-Shapes: B images, C channels, S image side, D joined features.
+Shapes: B images, C channels, S image side, D joined features, N objects, G side of their masks.
 """
 
 import re
@@ -21,13 +22,14 @@ from torch.nn.functional import interpolate
 
 from stopgrad._utils.devices import reraise_machine_failure
 from stopgrad.errors import UsageError
+from stopgrad.networks import regions
 from stopgrad.networks.kernels import fast_kernels
 from stopgrad.networks.patches import PatchEncoder
 
 ADAPTED, OUTPUT, DEPTHS = "adapted/", "out", 4
 Family = Literal["transformer", "convolutional", "patches", "opaque"]
 """Kinds of networks, by their feature maps. An opaque network shows none, only its own vector."""
-_LAYER = r"(?:out|[1-4][ac][1-9]|[1-4]r3)"
+_LAYER = r"(?:out|[1-4][ac][1-9]|[1-4]r3|[0-4]m3|0s1)"
 _SOURCE = re.compile(
     r"(?P<network>\(.+\)|[^@~()]+)(?:~(?P<stem>imagenet|cifar-pooled|cifar))?@(?P<size>[1-9]\d*)"
     rf"(?::(?P<margins>\d+(?:,\d+){{3}}))?\[(?P<layers>{_LAYER}(?:,{_LAYER})*)\](?P<roots>r)?"
@@ -50,6 +52,11 @@ class SourceName(NamedTuple):
     layers: tuple[str, ...] = (OUTPUT,)
     margins: Margins = NO_MARGINS
     roots: bool = False
+
+    @property
+    def takes_blocks(self) -> bool:
+        """Whether the layers describe the objects of a block."""
+        return self.layers[0][1] in "ms"
 
     def __str__(self) -> str:
         stem = "" if self.stem == "auto" else f"~{self.stem}"
@@ -148,6 +155,25 @@ class Source(nn.Module):
 
     def of_window(self, images: Tensor) -> list[Tensor]:
         """Do `forward` for images whose margins are cut off already."""
+        if self.name.takes_blocks:
+            return self.of_objects(*regions.as_blocks(images, self.name.size))
+        vector, maps = self._outputs(images)
+        features = [vector if layer == OUTPUT else _pooled(maps, layer) for layer in self.name.layers]
+        if self.name.roots:  # the bound keeps the gradient at 0 finite
+            return [one.sign() * one.abs().clamp(min=1e-12).sqrt() for one in features]
+        return features
+
+    def of_objects(self, blocks: Tensor, masks: Tensor) -> list[Tensor]:
+        """Return the features (N, *) of each layer, for masks (N, G, G) in one block, or in one each."""
+        (_, maps), weights = self._outputs(blocks), regions.regions_of(masks)
+        plain = {regions.PIXELS: regions.colours(blocks, weights), regions.SHAPE: regions.shapes(masks)}
+        return [
+            plain[layer] if layer in plain else regions.averages(maps[int(layer[0]) - 1], weights)
+            for layer in self.name.layers
+        ]
+
+    def _outputs(self, images: Tensor) -> tuple[Tensor, list[Tensor]]:
+        """Do `_maps` for images of any size, in the source's precision."""
         if self.precision is not None:  # resizing rounds by the layout, and bfloat16 would magnify that
             images = images.contiguous(memory_format=torch.channels_last)
         images = at_size(images, self.name.size) * self.scale + self.shift
@@ -155,19 +181,20 @@ class Source(nn.Module):
             vector, maps = self._maps(images)
         if self.precision == "bf16":
             vector, maps = vector.float(), [one.float() for one in maps]
-        features = [vector if layer == OUTPUT else _pooled(maps, layer) for layer in self.name.layers]
-        if self.name.roots:  # the bound keeps the gradient at 0 finite
-            return [one.sign() * one.abs().clamp(min=1e-12).sqrt() for one in features]
-        return features
+        return vector, maps
 
     @torch.no_grad()
     def widths(self) -> list[int]:
         """Return the number of features of each layer."""
         if not self._channels:
             return [features.shape[1] for features in self.of_window(self._example())]
+        plain = {
+            OUTPUT: self._channels[0],
+            regions.PIXELS: 2 * regions.REGIONS * len(self.scale),
+            regions.SHAPE: 4,
+        }
         return [
-            self._channels[0] if layer == OUTPUT else self._channels[int(layer[0])] * _places(layer)
-            for layer in self.name.layers
+            plain.get(layer) or self._channels[int(layer[0])] * _places(layer) for layer in self.name.layers
         ]
 
     def _example(self) -> Tensor:
@@ -202,6 +229,17 @@ class Joined(nn.ModuleList):
         sources = cast(Iterable[Source], self)
         return torch.cat([features for source in sources for features in source.of_window(images)], dim=1)
 
+    def of_objects(self, blocks: Tensor, masks: Tensor) -> Tensor:
+        """Return the features (N, D) of the objects of a block."""
+        sources = cast(Iterable[Source], self)
+        return torch.cat([own for source in sources for own in source.of_objects(blocks, masks)], dim=1)
+
+    @property
+    def block_size(self) -> int:
+        """The side at which the sources take blocks; 0 if they take none."""
+        names = [source.name for source in cast(Iterable[Source], self)]
+        return max(name.size * name.takes_blocks for name in names)
+
 
 class Adapted(nn.Module):
     """Sources, and the linear head on their centred features. ``name`` builds the same network again."""
@@ -220,6 +258,11 @@ class Adapted(nn.Module):
         vectors: Tensor = self.head(self.sources(images) - self.centre)
         return vectors
 
+    def of_objects(self, blocks: Tensor, masks: Tensor) -> Tensor:
+        """Return the vectors (N, width) of the objects of a block."""
+        vectors: Tensor = self.head(self.sources.of_objects(blocks, masks) - self.centre)
+        return vectors
+
 
 def set_precision(module: nn.Module, precision: str | None) -> None:
     """Let all pretrained networks of the sources in a module use the `fast_kernels` for "fp32" or "bf16".
@@ -234,7 +277,7 @@ def set_precision(module: nn.Module, precision: str | None) -> None:
 
 
 def _places(layer: str) -> int:
-    return len(RINGS) if layer[1] == "r" else int(layer[2]) ** 2
+    return int(layer[2]) if layer[1] in "rm" else int(layer[2]) ** 2
 
 
 def _pooled(maps: Sequence[Tensor], layer: str) -> Tensor:

@@ -15,6 +15,7 @@ LAYERS = {
     "shapes": "shapes (middle layers, by place)",
     "textures": "textures (all depths, averaged)",
     "rings": "rings (early layers, averaged around the middle)",
+    "fields": "fields (one pass for many objects, averaged in and around each)",
 }
 
 

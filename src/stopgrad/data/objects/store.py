@@ -113,11 +113,14 @@ class Objects(Tiles):
         return max(int(self.sizes[self.scene[row]]), round(_MARGIN * self.places[row, 2:4].max()))
 
     def around(self, row: int, side: int) -> Raster:
-        """Return a square with an object in its middle.
+        """Return the `square` with an object in its middle."""
+        x, y, width, height, _ = self.places[row].tolist()
+        return self.square(
+            int(self.scene[row]), x - (side - width + 1) // 2, y - (side - height + 1) // 2, side
+        )
 
-        Beyond its edge, the scene is mirrored. Raises `ReadFailure` if it has changed.
-        """
-        scene, (x, y, width, height, _) = int(self.scene[row]), self.places[row].tolist()
+    def square(self, scene: int, x: int, y: int, side: int) -> Raster:
+        """Return a square of a scene, which is mirrored beyond its edge; `ReadFailure` if it has changed."""
         paths = paths_of(self.files, scene)
         stamps = list(map(version_of, paths))  # those of a copy on another machine differ
         if (
@@ -125,7 +128,7 @@ class Objects(Tiles):
             and checksum_of(paths[0], self.files.reading) != self._of_scene[scene]
         ):
             raise ReadFailure(f"{paths[0]}: changed while it was read; try again")
-        return Scene(paths, stamps, side).mirrored(x - (side - width + 1) // 2, y - (side - height + 1) // 2)
+        return Scene(paths, stamps, side).mirrored(x, y)
 
     def marked(self, row: int, side: int) -> NDArray[np.bool_]:
         """Return which pixels (S, S) of that square are the object."""

@@ -14,6 +14,7 @@ from stopgrad.classifiers.model import Model
 from stopgrad.classifiers.shift import halved
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.errors import UsageError
+from stopgrad.evaluation.blocks import refuse_blocks
 from stopgrad.exports import export_encoder, sample_files
 from stopgrad.exports.examples import with_classifier
 from stopgrad.exports.models import traced_for_onnx
@@ -48,6 +49,7 @@ def export_onnx(model: Model, embedded: EmbeddedImages, path: Path) -> list[str]
     onnx, runtime = require("onnx", "onnx"), require("onnxruntime", "onnx")
     source, part = embedded.source, embedded.part
     loaded, root = source.loaded, folder_of(source.settings)
+    refuse_blocks(loaded.encoder, "--onnx")
     reading = source.settings.reading
     if loaded.reading.range is None and reading.range == "image":  # the same, for the run's 8-bit images
         reading = reading.but(range=None)

@@ -1,0 +1,83 @@
+"""Forward passes over the blocks of crowded fields. Each serves all of its objects that are asked for.
+
+Shapes: N objects, V versions of each, C channels, S side of a block, G side of a mask, D features.
+"""
+
+from collections.abc import Sequence
+from functools import partial
+
+import torch
+from torch import Tensor, nn
+
+from stopgrad._utils import progress
+from stopgrad.data.augment import Affine, HorizontalFlip, QuarterTurns, RandomResizedCrop
+from stopgrad.data.decoding.decode import UnreadableImage
+from stopgrad.data.objects.blocks import blocks_of, grouped, objects_of, read_block
+from stopgrad.data.parts import FilePart
+from stopgrad.data.sources import Part
+from stopgrad.data.views import Views, scaled
+from stopgrad.errors import UsageError
+from stopgrad.evaluation.forward import Forward
+from stopgrad.networks.adapted import Adapted, Joined
+from stopgrad.networks.encoders import Encoder
+
+View = tuple[Views, int, int]
+"""Views, their seed and their number."""
+
+
+def for_blocks(network: nn.Module, part: Part) -> Adapted | None:
+    """Return the body of an encoder for crowded fields, if the part has objects for it."""
+    body = network.body if isinstance(network, Encoder) else None
+    return body if isinstance(body, Adapted) and body.sources.block_size and objects_of(part) else None
+
+
+def refuse_blocks(encoder: Encoder, command: str) -> None:
+    """Raise `UsageError` for an encoder of crowded fields, which other programs could only give windows."""
+    if isinstance(encoder.body, Adapted) and encoder.body.sources.block_size:
+        raise UsageError(
+            f"{command}: this encoder needs the outlines of the objects, which an export would lack; "
+            "use the run of stopgrad finetune, or adapt again with --set layers=rings"
+        )
+
+
+def of_block(forward: Forward, network: Adapted | Joined, pixels: Tensor, masks: Tensor) -> Tensor:
+    """Return the outputs (N, D) for what `read_block` has returned, or for a view of that."""
+    pixels, masks = (scaled(one) if one.dtype == torch.uint8 else one for one in (pixels, masks[None]))
+    return forward(partial(network.of_objects, masks=masks[0].to(forward.device)), pixels)
+
+
+def of_objects(
+    forward: Forward, network: Adapted | Joined, part: Part, rows: Tensor,
+    views: Sequence[View | None] = (None,),
+) -> Tensor:  # fmt: skip
+    """Return the outputs (N, V, D) for the objects ``rows``. The view None is the unchanged block.
+
+    Objects whose block cannot be read are replaced, as in `FilePart.read`.
+    """
+    assert isinstance(part, FilePart)
+    asked, size = part.take(rows), (network.sources if isinstance(network, Adapted) else network).block_size
+    groups, made = grouped(blocks_of(asked)), []
+    for group in groups:
+        try:
+            block = read_block(asked, group, size)
+            versions = (block if view is None else _viewed(*block, *view) for view in views)
+            made.append(torch.stack([of_block(forward, network, *one) for one in versions], 1))
+        except UnreadableImage:
+            windows = torch.stack([part[row] for row in rows[group].tolist()])
+            part.mark_damaged(rows[group])
+            made.append(forward(network, scaled(windows))[:, None].expand(-1, len(views), -1))
+        progress.advance(len(group) * len(views))
+    return torch.cat(made)[torch.cat(list(map(torch.from_numpy, groups))).argsort()]
+
+
+def _viewed(pixels: Tensor, masks: Tensor, views: Views, seed: int, number: int) -> tuple[Tensor, Tensor]:
+    """Return a random view of a block. It is neither cropped nor warped, since objects would leave it."""
+    ops = [op for op in views.first if not isinstance(op, RandomResizedCrop | Affine)]
+    turns = [op for op in ops if isinstance(op, QuarterTurns | HorizontalFlip)]
+    index = pixels.sum()[None] % 2**31  # the same, whichever objects are asked for
+
+    def changed(images: Tensor, by: Sequence[object]) -> Tensor:
+        own = views.but(first=tuple(by), second=(), size=images.shape[-1])
+        return own.view(0, images, index, seed=seed, epoch=number)
+
+    return changed(pixels, ops), changed(masks[None], turns)[0]

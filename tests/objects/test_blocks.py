@@ -1,0 +1,190 @@
+"""One pass for the many objects of a crowded field."""
+
+import shutil
+from pathlib import Path
+
+import numpy as np
+import pytest
+import tifffile
+import torch
+
+import stopgrad as sg
+from stopgrad._utils.block_sizes import GRID
+from stopgrad.adaptation.features import make_views
+from stopgrad.data.objects.blocks import blocks_of, read_block, shuffled, squares_of
+from stopgrad.embedding.on_demand import FullVectors
+from stopgrad.errors import UsageError
+from stopgrad.evaluation.blocks import _viewed
+from stopgrad.jobs.images import all_images
+from stopgrad.networks import regions
+from stopgrad.runs.loading import load_run
+
+from ..adaptation.tiny_networks import publish
+from .fields import CENTRES, disc, field, found, mask, read_rows, save, write_rows, write_study
+from .test_commands import true_class, truth
+
+
+def adapted(folder, patch, images="fields", objects="masks", **more):
+    """Adapt with a tiny network as the default."""
+    torch.manual_seed(0)
+    tiny = str(Path(publish("test_resnet", folder, 224)["weights"]).parent)
+    patch.setattr("stopgrad.adaptation.sources.DEFAULTS", {tiny: None, "never loaded": None})
+    patch.setattr("stopgrad.adaptation.sources.LOOKED_AT", 16)
+    patch.setattr("stopgrad.jobs.new_runs.write_report", lambda *_: None)
+    patch.setattr("stopgrad.evaluation.passes.Passes.pace", lambda *_, **__: (0.01, 0.01))
+    given = {"objects": objects, "brief": True, "views": 1, "quiet": True}
+    return sg.adapt(images, "run", **given | more)["adapted"]
+
+
+@pytest.fixture(scope="module")
+def study(tmp_path_factory):
+    with pytest.MonkeyPatch.context() as patch:
+        patch.chdir(folder := tmp_path_factory.mktemp("crowded"))
+        write_study(6)
+        assert adapted(folder, patch)["encoder"].endswith("/timm/test_resnet@192[3m3,2m3,1m3,0m3,0s1]")
+    return folder
+
+
+def cache_of(study, images, objects):
+    loaded = load_run(study / "run", "cpu")
+    return FullVectors(loaded, all_images(loaded, {"name": images, "objects": objects})[1].part, into=())
+
+
+def vectors_of(study, images, objects):
+    cache = cache_of(study, images, objects)
+    return cache.of(cache.complete(np.arange(len(cache.part))))
+
+
+def scattered(count=300):
+    """Write a scene with boxes of all sizes, and return them with a window of 24 pixels."""
+    random = np.random.default_rng(0)
+    save("wide/f0.png", random.integers(0, 256, (150, 331, 3), np.uint8))
+    boxes = np.hstack([random.integers(0, (320, 140), (count, 2)), random.integers(1, 11, (count, 2))])
+    rows = [("f0.png", *box) for box in [*boxes.tolist(), (5, 5, 200, 30), (40, 40, 60, 60)]]
+    return found(write_rows("boxes.csv", [("file", "x", "y", "width", "height"), *rows]), "wide", window=24)
+
+
+def test_each_object_lies_whole_in_its_block():
+    part = scattered().images
+    squares, boxes = squares_of(part.store, part.rows), part.store.boxes(part.rows)
+    assert (squares[:, :2] <= boxes[:, :2]).all()
+    assert (boxes[:, 2:] <= squares[:, :2] + squares[:, 2:]).all()
+    assert sorted(set(squares[:, 2])) == [64, 200]
+    assert blocks_of(part).max() + 1 == len(np.unique(squares, axis=0)) == 7 * 3 + 2
+
+
+def test_objects_are_drawn_with_some_of_their_neighbours():
+    part = scattered().images
+    order = shuffled(part).numpy()
+    assert sorted(order) == list(range(len(part)))
+    assert 25 < np.count_nonzero(np.diff(blocks_of(part)[order])) < 50
+
+
+def test_masks_lie_on_their_objects_in_all_views():
+    save("fields/f0.png", 255 * (mask() == 2).astype(np.uint8))
+    save("masks/f0.png", mask())
+    pixels, masks = read_block(found("masks").images, np.arange(12), GRID)
+    views = make_views(GRID, ("rotation", "flip"), {})[0]
+    places = set()
+    for number in range(8):
+        image, turned = _viewed(pixels, masks, views, 0, number)
+        brightness = regions.colours(image, regions.regions_of(turned))[:, 0]
+        assert brightness[1] > 0.8 > 0.1 > brightness[np.arange(12) != 1].max()
+        places.add(int(turned[1].argmax()))
+    assert len(places) > 3
+
+
+def test_shapes_tell_size_and_length():
+    masks = torch.zeros(2, GRID, GRID)
+    masks[0, 10:20, 10:20] = masks[1, 50:90, 5:15] = 1
+    area, *_, ratio = regions.shapes(masks).exp().T
+    assert [*area.tolist(), *ratio.tolist()] == pytest.approx([100, 400, 1, 16], rel=1e-3)
+
+
+def test_crowded_fields_are_classified(study):
+    ids = found(study / "masks", str(study / "fields")).images.ids[:6]
+    labels = write_rows("labels.csv", [("id", "label"), *((name, true_class(name)) for name in ids)])
+    assert list((shutil.copytree(study / "run", Path("run")) / "vectors").glob("*.piece"))
+    sg.classify("run", "classes.csv", labels=labels, quiet=True)
+    assert [row["class"] for row in read_rows("classes.csv")] == list(map(truth, read_rows("classes.csv")))
+
+
+def test_one_pass_gives_the_vectors_of_all_neighbours(study):
+    for name in ("f7", "f8"):
+        save(f"later/{name}.png", field(name))
+        save(f"all/{name}.png", mask())
+    cache = cache_of(study, "later", "all")
+    assert cache.complete(np.array([20])).tolist() == [20]
+    assert np.flatnonzero(cache.known).tolist() == list(range(12, 24))
+
+
+def test_a_vector_depends_on_its_own_outline_and_on_no_other(study):
+    save("later/f7.png", field("f7"))
+    save("all/f7.png", mask())
+    save("one/f7.png", disc(*CENTRES[5]).astype(np.uint8))
+    save("smaller/f7.png", disc(*CENTRES[5], 5).astype(np.uint8))
+    every, (alone,), (smaller,) = (vectors_of(study, "later", name) for name in ("all", "one", "smaller"))
+    assert (every[5] - alone).norm() < 1e-4 * alone.norm() < 0.01 * (smaller - alone).norm()
+
+
+def test_kept_vectors_are_those_of_later_passes(study):
+    save("again/f0.png", field("f0"))
+    Path("again/f0.png").write_bytes(Path("again/f0.png").read_bytes() + b"\0")
+    kept = vectors_of(study, str(study / "fields"), str(study / "masks"))[:12]
+    torch.testing.assert_close(vectors_of(study, "again", str(study / "masks")), kept, atol=1e-3, rtol=1e-3)
+
+
+def test_points_on_five_channels(tmp_path, monkeypatch):
+    Path("fields").mkdir()
+    for name in (f"f{number}" for number in range(4)):
+        values = np.random.default_rng(0).random((5, 90, 120), np.float32)
+        values[4] = field(name)[..., 0] / 100
+        tifffile.imwrite(f"fields/{name}.tif", values, metadata={"axes": "CYX"}, photometric="minisblack")
+    rows = [(f"f{number}.tif", x, y) for number in range(4) for x, y in CENTRES]
+    assert (
+        "0m3"
+        in adapted(tmp_path, monkeypatch, objects=write_rows("at.csv", [("file", "x", "y"), *rows]))[
+            "encoder"
+        ]
+    )
+    labels = [
+        (*row, truth({"file": row[0], "x": row[1], "y": row[2], "width": 0, "height": 0})) for row in rows
+    ]
+    sg.classify(
+        "run", "all.csv", labels=write_rows("l.csv", [("file", "x", "y", "label"), *labels[:12]]), quiet=True
+    )
+    assert [row["class"] for row in read_rows("all.csv")] == [row[3] for row in labels]
+
+
+def test_a_damaged_field_is_skipped(study):
+    for name in ("f7", "f8"):
+        save(f"later/{name}.png", field(name))
+        save(f"all/{name}.png", mask())
+    content = Path("later/f7.png").read_bytes()
+    Path("later/f7.png").write_bytes(content[:200] + bytes(2000) + content[2200:])
+    cache = cache_of(study, "later", "all")
+    assert cache.complete(np.arange(24)).tolist() == list(range(12, 24))
+    assert sorted(cache.unreadable) == list(range(12))
+
+
+def test_no_export_goes_without_the_outlines(study):
+    with pytest.raises(UsageError, match="needs the outlines"):
+        sg.export(study / "run", "torch", "exported")
+
+
+@pytest.mark.parametrize(
+    ("given", "reason"), [({"objects": None}, "without --objects"), ({"ignore": "scale"}, "--ignore scale")]
+)
+def test_blocks_that_cannot_be_had(tmp_path, monkeypatch, given, reason):
+    write_study(12)
+    with pytest.raises(UsageError, match=f"layers=fields: not possible .*{reason}"):
+        adapted(tmp_path, monkeypatch, layers="fields", **given)
+
+
+def test_sparse_fields_get_windows(tmp_path, monkeypatch):
+    write_study(12, ids=(1, 2, 3))
+    assert adapted(tmp_path, monkeypatch)["encoder"].endswith("/timm/test_resnet@96[1r3,2r3,3r3]")
+    ids = found("masks").images.ids[:6]
+    labels = write_rows("labels.csv", [("id", "label"), *((name, true_class(name)) for name in ids)])
+    sg.classify("run", "classes.csv", labels=labels, quiet=True)
+    assert all(row["class"] == truth(row) for row in read_rows("classes.csv"))
