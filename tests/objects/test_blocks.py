@@ -28,7 +28,7 @@ def adapted(folder, patch, images="fields", objects="masks", **more):
     """Adapt with a tiny network as the default."""
     torch.manual_seed(0)
     tiny = str(Path(publish("test_resnet", folder, 224)["weights"]).parent)
-    patch.setattr("stopgrad.adaptation.sources.DEFAULTS", {tiny: None, "never loaded": None})
+    patch.setattr("stopgrad.adaptation.sources.DEFAULTS", {tiny: None})
     patch.setattr("stopgrad.adaptation.sources.LOOKED_AT", 16)
     patch.setattr("stopgrad.jobs.new_runs.write_report", lambda *_: None)
     patch.setattr("stopgrad.evaluation.passes.Passes.pace", lambda *_, **__: (0.01, 0.01))
@@ -104,7 +104,7 @@ def test_shapes_tell_size_and_length():
 def test_crowded_fields_are_classified(study):
     ids = found(study / "masks", str(study / "fields")).images.ids[:6]
     labels = write_rows("labels.csv", [("id", "label"), *((name, true_class(name)) for name in ids)])
-    assert list((shutil.copytree(study / "run", Path("run")) / "vectors").glob("*.piece"))
+    assert list(shutil.copytree(study / "run", Path("run")).rglob("*.piece"))
     sg.classify("run", "classes.csv", labels=labels, quiet=True)
     assert [row["class"] for row in read_rows("classes.csv")] == list(map(truth, read_rows("classes.csv")))
 

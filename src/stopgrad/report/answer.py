@@ -425,7 +425,8 @@ def _using(run: Run, folder: str) -> Iterator[Step]:
             "Measure its accuracy. LABELLED is a folder that contains one folder of images for each class.",
             command,
         )
-    yield Step("Use the encoder in other programs.", f"stopgrad export {quote(folder)}")
+    if run.settings.get("layers") != "fields":  # it needs outlines
+        yield Step("Use the encoder in other programs.", f"stopgrad export {quote(folder)}")
 
 
 def _training(run: Run, folder: str, again: str) -> Iterator[Step]:
