@@ -11,6 +11,7 @@ import tifffile
 
 import stopgrad as sg
 from stopgrad.classifiers.labels import RESERVED
+from stopgrad.cli.classified import lines_of
 from stopgrad.data.sources import DataSettings
 from stopgrad.errors import UsageError
 from stopgrad.jobs.inputs import Inputs
@@ -70,6 +71,8 @@ def test_results_lead_back_to_the_objects(run):
     drawn = ElementTree.parse(Path(result["maps"], "f4.png.svg")).iterfind(".//{*}path")
     assert {path[0].text: path.get("d").count("M") for path in drawn} == {"red": 8, "blue": 4}
     assert Path("report.html").read_text(encoding="utf-8").count("with each object outlined") == 4
+    assert "36 objects are labelled" in Path("report.html").read_text(encoding="utf-8")
+    assert "image" not in " ".join(lines_of(result, with_shares=True))
     assert "f4.png" in Path("counts.csv").read_text(encoding="utf-8")
 
 

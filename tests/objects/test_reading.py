@@ -13,6 +13,7 @@ from PIL import Image
 from stopgrad.data.objects.formats import masks
 from stopgrad.data.objects.outlines import Outlines, painted
 from stopgrad.data.tiles._surroundings import surroundings
+from stopgrad.data.sources import DataSettings, load_all
 from stopgrad.errors import UsageError
 
 from .fields import CENTRES, HEIGHT, WIDTH, disc, field, found, mask, positions, save, write_rows, write_study
@@ -311,6 +312,29 @@ def test_bad_objects_get_one_line(says):
     assert says in str(error.value)
     assert "\n" not in str(error.value)
     assert not Path("unpickled").exists()
+
+
+def test_coco_ids_are_the_same_however_they_are_written():
+    rows = [
+        {"bbox": box, "id": 4.0 + at, "image_id": own}
+        for at, (box, own) in enumerate(zip(BOXES, (7, 7.0, "7"), strict=False))
+    ]
+    assert [one[1] for one in positions(found(coco(rows)))] == [4, 5, 6]
+
+
+def test_boxes_and_masks_in_the_wrong_place_lead_to_objects():
+    write_study(4)
+    rows = [(f"f{at}.png", *box, "ab"[box[0] % 60 > 30]) for at in range(4) for box in BOXES]
+    table = str(write_rows("t.csv", [("file", "x", "y", "width", "height", "label"), *rows]))
+    with pytest.raises(UsageError, match="--objects"):
+        load_all(DataSettings(name="fields", labels=table))
+    assert "--objects" in " ".join(load_all(DataSettings(name="fields", labels=table, tile=30)).found.notes)
+    for at in range(4):
+        save(f"tissue/images/f{at}.png", field(f"f{at}"))
+        save(f"tissue/inst/f{at}.npy", mask())
+    assert "--objects" in " ".join(load_all(DataSettings(name="tissue")).found.notes)
+    with pytest.raises(UsageError, match="--objects"):
+        load_all(DataSettings(name="tissue/images", labels="tissue/inst", tile=30))
 
 
 def test_workers_get_the_same_windows():

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from typing import Any
 
+from stopgrad._utils.nouns import names_in, worded
 from stopgrad._utils.percent import in_percent, share_text
 
 PARTS, CLASSES, CONFUSIONS = 12, 12, 3
@@ -14,9 +15,9 @@ def lines_of(result: dict[str, Any], with_shares: bool = False) -> list[str]:
     how = f"from {result['labels']:,} labels" if result["fitted"] else "with the saved classifier"
     lines = _shift(result["shift"]) if result.get("shift") else []
     where = f" in {result['out']}" if result["out"] else ""
-    lines += [f"{result['images']:,} images{where}, {how}", ""]
+    lines += [f"{result['images']:,} {result['noun']}s{where}, {how}", ""]
     if result["classes"]:
-        lines += _classes(result["classes"], result["scored_on"])
+        lines += _classes(result["classes"], result["scored_on"], result["noun"])
     if found := result.get("found"):
         lines += _found(found)
     printed = list[object]()
@@ -25,7 +26,7 @@ def lines_of(result: dict[str, Any], with_shares: bool = False) -> list[str]:
             lines += _counts(way, parts)
             printed.append(parts)
     if with_shares and result["shares"]:
-        lines += _shares(result["shares"], result["without"])
+        lines += _shares(result["shares"], result["without"], result["noun"])
     for way, comparison in result["comparisons"].items():
         if with_shares or result["report"] or comparison["differences"]:
             lines += _comparison(way, comparison)
@@ -34,17 +35,17 @@ def lines_of(result: dict[str, Any], with_shares: bool = False) -> list[str]:
     return lines + [f"{name:<17}{text}" for name, text in _facts(result).items()]
 
 
-def about_table(figures: dict[str, Any]) -> str:
+def about_table(figures: dict[str, Any], noun: str = "image") -> str:
     """Say what an audit has shown, and what is left to do."""
     from stopgrad.data.usual_names import counted
 
     goal = f"{100 * figures['goal']:g} %"
-    shown = f"{figures['text']}, from {figures['audited']:,} random images" if figures["audited"] else ""
+    shown = f"{figures['text']}, from {figures['audited']:,} random {noun}s" if figures["audited"] else ""
     shown += " of a new audit" * bool(shown and figures["earlier_audits"])
     if figures["stage"] != "done":
-        left = counted(figures["to_check"], "likely error"), counted(figures["to_audit"], "random image")
+        left = counted(figures["to_check"], "likely error"), counted(figures["to_audit"], f"random {noun}")
         return f"{shown or 'not audited yet'}. Left for {goal}: about {' and '.join(left)}"
-    missed = f". Skipped images keep it below {goal}" * (figures["at_least"] < figures["goal"] - 1e-9)
+    missed = f". Skipped {noun}s keep it below {goal}" * (figures["at_least"] < figures["goal"] - 1e-9)
     return (shown or figures["text"]) + missed
 
 
@@ -54,10 +55,10 @@ def _shift(figures: dict[str, Any]) -> list[str]:
     return [*figures["says"], *(f"{name:<17}{text}" for name, text in facts), ""]
 
 
-def _classes(classes: list[dict[str, Any]], scored_on: str | None) -> list[str]:
+def _classes(classes: list[dict[str, Any]], scored_on: str | None, noun: str) -> list[str]:
     columns = [["class", *(one["name"] for one in classes)]]
-    columns += [[key, *(f"{one[key]:,}" for one in classes)] for key in ("labels", "images")]
-    recall = "recall on new images" if scored_on == "random" else "cross-validated recall"
+    columns += [[worded(key, noun), *(f"{one[key]:,}" for one in classes)] for key in ("labels", "images")]
+    recall = f"recall on new {noun}s" if scored_on == "random" else "cross-validated recall"
     for key, heading in (("share", "share of the folder"), ("recall", recall)):
         if set(cells := [one[key]["cell"] if one[key] else "?" for one in classes]) != {"?"}:
             columns.append([heading, *cells])
@@ -105,7 +106,7 @@ def _counts(way: str, parts: dict[str, dict[str, int]]) -> list[str]:
     return [*_aligned([[way, *(part or "(none)" for part in parts)], *columns]), ""]
 
 
-def _shares(shares: dict[str, Any], without: list[str]) -> list[str]:
+def _shares(shares: dict[str, Any], without: list[str], noun: str = "image") -> list[str]:
     from stopgrad.jobs.counts import main_way
 
     parts = shares[way := main_way(shares)]
@@ -120,7 +121,7 @@ def _shares(shares: dict[str, Any], without: list[str]) -> list[str]:
     of = f", without {' and '.join(without)}" if without else ""
     names = [part or ("folder" if way == "all" else "(none)") for part in parts]
     columns.insert(0, [way, *names])
-    head = f"shares{of}, with 95 % intervals. These are about your images, and no test of a difference"
+    head = f"shares{of}, with 95 % intervals. These are about your {noun}s, and no test of a difference"
     return [head, *_aligned(columns), *_legend(columns), ""]
 
 
@@ -175,6 +176,8 @@ def _facts(result: dict[str, Any]) -> dict[str, str]:
         facts["flags"] += f", labels that a second person disputes: {result['disputed']:,}"
     if result["cut_off"]:
         facts["flags"] += f", images with content that was cut off: {result['cut_off']:,}"
+    noun, names = result["noun"], list(names_in(result))
+    facts = {worded(name, noun): worded(text, noun, names) for name, text in facts.items()}
     facts |= {key: result[key] for key in ("report", "folders", "maps", "classifier", "onnx") if result[key]}
     if exported := result.get("onnx_model"):
         facts["onnx"] += f" ({_exported(exported, bool(result['classes']))})"

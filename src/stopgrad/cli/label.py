@@ -115,13 +115,13 @@ def label(
         result = job(run, suggest, out, images, random=random, **shared)
     drawn = len(result["audit"] + result["random"] + result["directed"])
     lines = [
-        f"{len(result['chosen'])} chosen and {drawn} random images in {result['out']}",
+        f"{len(result['chosen'])} chosen and {drawn} random {result['noun']}s in {result['out']}",
         "Fill in its column 'label', and give it to stopgrad classify with --labels.",
     ]
     if figures := result["this_table"]:
-        asked = f"{len(result['chosen'])} likely errors and {drawn} random images"
+        asked = f"{len(result['chosen'])} likely errors and {drawn} random {result['noun']}s"
         lines = [f"{asked} in {result['out']}", "Fill in its column 'label', and repeat this command."]
         if figures["stage"] == "done":
             lines = ["Nothing is left to check. stopgrad classify writes the table."]
-        lines.append(f"this table: {about_table(figures)}")
+        lines.append(f"this table: {about_table(figures, result['noun'])}")
     show(result, as_json, lines + remarks(result))

@@ -7,6 +7,7 @@ from html import escape
 from typing import NamedTuple
 
 from stopgrad._utils.files import JsonObject
+from stopgrad._utils.nouns import names_in, worded
 from stopgrad._utils.percent import UNKNOWN, in_percent, share_text
 from stopgrad.data.usual_names import counted
 from stopgrad.report.batches import batch_table
@@ -74,10 +75,12 @@ def render(content: Content) -> str:
         section("accuracy", "Accuracy", _accuracy(content)),
         section("classes", "Classes" if content.result["classes"] else "Images by value", _classes(content)),
         *([section("fields", "Marked fields", _fields(content.fields))] if content.fields else []),
-        section("methods", "Methods", _methods(content)),
     ]
+    names = [escape(one) for one in (*names_in(content.result), _title(content), *content.caveats)]
+    header, *sections = (worded(one, content.result["noun"], names) for one in (_header(content), *sections))
+    sections.append(section("methods", "Methods", _methods(content)))
     has_charts = any('class="plot"' in drawn for drawn in samples.values())
-    return frame(escape(_title(content)), _header(content), sections, has_charts=has_charts)
+    return frame(escape(_title(content)), header, sections, has_charts=has_charts)
 
 
 def _fields(pictures: Mapping[str, str]) -> str:
@@ -92,9 +95,10 @@ def _fields(pictures: Mapping[str, str]) -> str:
 
 def _title(content: Content) -> str:
     result = content.result
+    count = counted(result["images"], result["noun"])
     if classes := result["classes"]:
-        return f"{content.name}: {counted(result['images'])} in {len(classes):,} classes"
-    return f"{content.name}: {result['question'] or 'a value'} for {counted(result['images'])}"
+        return f"{content.name}: {count} in {len(classes):,} classes"
+    return f"{content.name}: {result['question'] or 'a value'} for {count}"
 
 
 def _header(content: Content) -> str:

@@ -338,6 +338,7 @@ def _resolve_lists(table: LabelTable, as_classes: bool) -> None:
             f"{counted(len(several))} with several labels, such as {some([labels[several[0]]])}; an image "
             f"can have only one, so {'these count as unlabelled' if few else 'no labels are used'}; --set "
             "data.label_kind=classes makes each combination a class"
+            "; for objects within the images, see --objects"
         )
         for row in several if few else list(labels):
             del labels[row]

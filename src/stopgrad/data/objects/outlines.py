@@ -3,6 +3,7 @@
 Shapes: N objects, R runs, P corners of a polygon.
 """
 
+import re
 from collections.abc import Iterable, Sequence
 from typing import Any, NamedTuple
 
@@ -89,6 +90,15 @@ class Outlines(NamedTuple):
 
 
 _NO_RUNS = np.empty((0, 3), np.uint16)
+
+
+def own_id(value: object) -> str:
+    """Return a user's id as text. Programs such as pandas write whole numbers with a fraction.
+
+    >>> own_id(4.0), own_id("4,0"), own_id("1.10"), own_id(None)
+    ('4', '4', '1.10', '')
+    """
+    return "" if value is None else re.sub(r"^(\d+)[.,]0$", r"\1", str(value))
 
 
 def spans(starts: Ints, lengths: Ints) -> Ints:

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from stopgrad.data.labels.tracking.choices import Choices
+from stopgrad.data.objects.store import Objects
 from stopgrad.data.tiles.store import map_columns_last
 from stopgrad.jobs.counts import samples_of, with_conditions
 from stopgrad.jobs.fitting import DOUBTFUL, FIGURES, UNFAMILIAR, UNREADABLE, UNSURE, Predictions, figure_notes
@@ -80,6 +81,7 @@ class Classification:
         flags = Counter(self.table["flag"])
         return {
             **about,
+            "noun": "object" if isinstance(self.embedded.part.store, Objects) else "image",
             "out": out,
             "classifier": self.file and str(self.file),
             "question": self.metadata.question or None,

@@ -8,6 +8,7 @@ from typing import Any
 
 import numpy as np
 
+from stopgrad._utils.nouns import names_in, worded
 from stopgrad._utils.order import natural
 from stopgrad.classifiers.labels import AUDITED, CHOSEN, CONFIRMED, DIRECTED, GIVEN, RANDOM, Ints, lots_of
 from stopgrad.classifiers.trust import is_untested, untested_note
@@ -176,10 +177,10 @@ def _methods(result: Classification, entries: Mapping[str, Any], way: str, cited
         yield f"For {counted(by['cheap'])}, early layers of one network were enough to decide the class."
     graph = "a graph of nearest neighbours"
     spreading = f" with label spreading over {graph} ({cited('zhou2004spreading')})" if model.locality else ""
-    yield f"Kernel ridge regression{spreading} was fitted to {_labels(result)}."
+    yield worded(f"Kernel ridge regression{spreading} was fitted to {_labels(result)}.", entries["noun"])
     if entries["aligned"]:
         yield "It was aligned to these images, assuming that all classes occur in roughly the old shares."
-    yield from _about_figures(entries, way, cited)
+    yield worded(" ".join(_about_figures(entries, way, cited)), entries["noun"], names_in(entries))
 
 
 def _labels(result: Classification) -> str:

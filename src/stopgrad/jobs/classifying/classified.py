@@ -64,6 +64,8 @@ class Classified(TableResult):
     """Its ``distance``, a ``picture``, the ``next`` commands, and why an alignment was ``declined``."""
     aligned: bool
     """Whether ``classifier`` is an aligned one."""
+    noun: str
+    """What a row is about: an "image" or an "object"."""
     labels: int
     unfamiliar: int
     doubtful: int

@@ -47,6 +47,7 @@ class Suggested(TableResult):
     this_table: TableFigures | None
     shares: Shares | None
     ready: int
+    noun: str
     out: str
 
 
@@ -152,7 +153,8 @@ def suggest(
         "id": [name for names in ids.values() for name in names],
         "asked": [asked for asked, names in ids.items() for _ in names],
     }
-    found = {"this_table": figures, "shares": shares, "notes": notes}
+    noun = "object" if record.settings.objects else "image"
+    found = {"this_table": figures, "shares": shares, "notes": notes, "noun": noun}
     return Suggested({**about, "out": str(path), **ids, **found}, table)
 
 

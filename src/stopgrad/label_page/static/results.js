@@ -1,7 +1,7 @@
 // The third step: one button that writes all results, and the figures that they will have.
 import { copier, make } from "../page.js";
 import { statements } from "./accuracy.js";
-import { button, buttons, link, named, note, number, redraw, sentence, write } from "./elements.js";
+import { button, buttons, link, named, note, number, redraw, sentence, worded, write } from "./elements.js";
 import { Shares } from "./shares.js";
 import { address, pageAddress, store } from "./store.js";
 
@@ -18,7 +18,7 @@ function classesOf({ classes, confusions }, hasShares) {
   const mistakes = confusions.slice(0, CONFUSIONS).map((one) => `${one.label} taken for ${one.predicted} (${one.images})`);
   return [
     rows.length && make("div", { className: "tall", tabIndex: 0 }, table(["class", "labels", ...columns], rows)),
-    columns.includes("recall") && note("Recall is the share of a class that the classifier finds among new images."),
+    columns.includes("recall") && note(worded("Recall is the share of a class that the classifier finds among new images.")),
     mistakes.length && note(`Usual mistakes: ${mistakes.join(", ")}.`),
   ];
 }
@@ -29,7 +29,7 @@ function accuracyOf(said, { headline }) {
     ...said.flatMap(({ title, figure, reason, caveat }) => [make("p", { className: "figure" }, `${title}: `, make("b", {}, figure)), note([caveat, reason].filter(Boolean).join(" "))]),
     buttons(
       ...(isStated ? [] : [link("Check this table", pageAddress("check"))]),
-      ...(headline ? [] : [link("Measure it for new images, with random ones", pageAddress("", { random: true }))]),
+      ...(headline ? [] : [link(worded("Measure it for new images, with random ones"), pageAddress("", { random: true }))]),
     ),
   ];
 }
@@ -37,9 +37,10 @@ function accuracyOf(said, { headline }) {
 function filesOf(result) {
   const file = (name, about) => result[name] && make("li", {}, link(nameOf(result[name]), address("result", { name }), { target: "_self", download: "" }), ` ${about}`);
   return [
-    make("p", {}, `${number(result.images)} images have a class, from ${number(result.labels)} labels. The files are in ${result.out.slice(0, -nameOf(result.out).length - 1)}.`),
+    make("p", {}, `${number(result.images)} ${result.noun}s have a class, from ${number(result.labels)} labels. The files are in ${result.out.slice(0, -nameOf(result.out).length - 1)}.`),
     make("ul", {}, ...[
-      file("report", "is the report, with the figures, pictures and methods."), file("out", "has the class of each image."), file("shares_table", "has the shares in each sample."),
+      file("report", "is the report, with the figures, pictures and methods."), file("out", `has the class of each ${result.noun}.`), file("shares_table", "has the shares in each sample."),
+      result.maps && result.noun === "object" && make("li", {}, `${nameOf(result.maps)} has each field with its objects marked.`),
       result.folders && make("li", {}, `${nameOf(result.folders)} has a folder for each class.`),
     ].filter(Boolean)),
     buttons(link("Download the report", address("result", { name: "report" }), { target: "_self", download: "", className: "button main" })),
@@ -50,7 +51,7 @@ function filesOf(result) {
 function improvedOf({ says, runs }) {
   const rows = runs.map(({ accuracy, right }, at) => [at ? "after" : "before", accuracy ?? "?", right ?? "?"]);
   return [
-    make("p", { textContent: says }), runs.length && table(["encoder", "on new images", "random images right"], rows),
+    make("p", { textContent: says }), runs.length && table(["encoder", "on new images", "random images right"].map(worded), rows),
     runs.some(({ accuracy }) => !accuracy) && note("To compare the two, an accuracy needs more random labels."),
   ];
 }
@@ -89,7 +90,7 @@ export class Results {
       "div", { className: "results" },
       make(
         "section", { ariaLabel: "Files" }, make("h1", {}, "Results"), this.about,
-        buttons(this.write, make("label", {}, this.folders, " Also copy the images into a folder for each class")), this.written,
+        buttons(this.write, make("label", {}, this.folders, worded(" Also copy the images into a folder for each class"))), this.written,
         make("details", { className: "note" }, make("summary", { textContent: "As a command" }), this.command, copier("Copy the command", () => store.summary.command)),
       ),
       make("section", { ariaLabel: "Accuracy" }, make("h2", {}, "Accuracy"), this.accuracy, this.classes), this.shares.element, this.improving.element,
@@ -112,7 +113,7 @@ export class Results {
     this.improving.element.hidden = !store.summary;
     if (!store.summary) return;
     const { classes, confusions, headline, command, out } = store.summary, said = statements();
-    write(this.about, store.classes.length < 2 ? "First label images of two classes." : `This gives every image a class, and writes ${out}, the shares and a report as one set.`);
+    write(this.about, store.classes.length < 2 ? worded("First label images of two classes.") : `This gives every ${store.state.noun} a class, and writes ${out}, the shares and a report as one set.`);
     redraw(this.accuracy, [said, headline], () => accuracyOf(said, store.summary));
     const hasShares = !without.length && this.shares.shown?.ways.length === 1;
     redraw(this.classes, [classes, confusions, hasShares, store.state.classes], () => classesOf(store.summary, hasShares));

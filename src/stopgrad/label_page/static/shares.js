@@ -1,7 +1,7 @@
 // The share of each class in each sample, with its interval.
 import { make } from "../page.js";
 import { Conditions, Sums } from "./choices.js";
-import { buttons, link, named, number, redraw, write } from "./elements.js";
+import { buttons, link, named, number, redraw, worded, write } from "./elements.js";
 import { pageAddress, store } from "./store.js";
 
 const ROWS = 200; // of more samples, those with the widest intervals are shown
@@ -32,12 +32,12 @@ function tablesOf({ by, noun, samples, texts, counted, found = [] }, across) {
   const caption = () => (all.length > ROWS ? [make("caption", { textContent: `The ${ROWS} least certain of ${number(all.length)} samples` })] : []);
   return Array.from({ length: parts }, (_, part) => classes.slice(part * size, (part + 1) * size)).map((some) => make(
     "table", {}, ...caption(),
-    make("thead", {}, make("tr", {}, ...[WAYS[by] ?? noun, "images", "labels", ...(isPart ? ["counted"] : []), ...some.map((name) => (sums.includes(name) ? make("span", { className: "named" }, `${name} (sum)`) : named(name)))].map((one) => make("th", {}, one)))),
+    make("thead", {}, make("tr", {}, ...[WAYS[by] ?? noun, `${store.state.noun}s`, "labels", ...(isPart ? ["counted"] : []), ...some.map((name) => (sums.includes(name) ? make("span", { className: "named" }, `${name} (sum)`) : named(name)))].map((one) => make("th", {}, one)))),
     make("tbody", {}, ...all.slice(0, ROWS).map(([name, one]) => make(
       "tr", {}, make("th", { scope: "row", textContent: name || (by === "all" ? "all" : "(none)") }),
       ...[one.images, one.labels, ...(isPart ? [counted[name]] : [])].map((count) => make("td", { textContent: number(count) })), ...some.map((own) => cell(own, one)),
     ))),
-    ...(bounds.size ? [make("tfoot", {}, ...BOUNDS.map(([title, text]) => make(
+    ...(bounds.size ? [make("tfoot", {}, ...BOUNDS.map(([title, text]) => [worded(title), text]).map(([title, text]) => make(
       "tr", {}, make("th", { scope: "row", colSpan: 3 + isPart }, title), ...some.map((name) => make("td", {}, bounds.has(name) ? text(bounds.get(name)) : "–")),
     )))] : []),
   ));
@@ -54,7 +54,7 @@ export class Shares {
     this.counted = make("div", { className: "buttons", onchange: ({ target }) => this.count(target.value, target.checked) });
     this.about = make("p", { className: "note", role: "status" });
     this.tables = make("div", { className: "tables" });
-    const narrow = link("Narrow the intervals with random images", pageAddress("", { directed: true }));
+    const narrow = link(`Narrow the intervals with random ${store.state.noun}s`, pageAddress("", { directed: true }));
     this.choices = make("div", {}, buttons(make("label", {}, "For each ", this.by), narrow), this.counted, this.sums.element, this.conditions.element);
     this.element = make("section", { className: "shares", ariaLabel: "Shares" }, make("h2", {}, "Shares of the classes"), this.about, this.choices, this.tables);
     new ResizeObserver(() => requestAnimationFrame(() => this.element.offsetParent && this.draw())).observe(this.tables);
@@ -79,7 +79,7 @@ export class Shares {
     this.#basis = basis;
     const found = this.shown, across = Math.max(1, Math.floor((this.tables.clientWidth - BEFORE) / COLUMN)), isCurrent = Boolean(found?.is_current);
     let about = "Each share has a 95 % interval, which includes the classifier's errors. ? marks one that is too uncertain to tell.";
-    if (!isCurrent) about = complete ? "The shares are being estimated …" : "They are estimated once all images have a vector.";
+    if (!isCurrent) about = complete ? "The shares are being estimated …" : `They are estimated once all ${store.state.noun}s have a vector.`;
     else if (found.found.length) about += " The last two rows are from the audit, with 95 % confidence.";
     write(this.about, store.classes.length < 2 ? "First label images of two classes." : about);
     this.choices.hidden = store.classes.length < 2;

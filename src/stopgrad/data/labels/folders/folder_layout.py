@@ -405,7 +405,10 @@ def _note_beside_images(layout: Layout, folders: Collection[Folder]) -> None:
     """Note the folders beside images/, which may hold masks under an unusual name."""
     parents = {one[:-1] for one in folders if one and one[-1].lower() in IMAGES}
     if odd := [one for one in folders if one and one[:-1] in parents and core(one[-1])]:
-        layout.notes.append(f"also read as images: {_shown(odd)}; data.exclude leaves folders out")
+        layout.notes.append(
+            f"also read as images: {_shown(odd)}; if they are masks, "
+            "give their folder to --objects, or else leave it out with data.exclude"
+        )
 
 
 def _setting(levels: Mapping[int | None, str]) -> str:

@@ -29,7 +29,10 @@ def label_files(place: Place) -> list[Place]:
     files = sorted(file for file in place.rglob("*") if not file.name.startswith("."))
     rasters = [file for file in files if file.suffix.lower() in _class_rasters.SUFFIXES]
     if not (found := list(filter(_vector_files.is_vector_file, files)) or rasters):
-        raise UsageError(f"{place}: this folder has no file that ends in {', '.join(SUFFIXES)}")
+        raise UsageError(
+            f"{place}: this folder has no file that ends in {', '.join(SUFFIXES)}; "
+            "give masks or boxes of objects to --objects"
+        )
     return [*found]
 
 

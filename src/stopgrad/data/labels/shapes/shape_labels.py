@@ -35,7 +35,10 @@ def label_by_shapes(table: LabelTable, tiles: Tiles, least: float, lines: bool =
         table.shapes = {
             at: one._replace(geometry=one.point or one.geometry) for at, one in table.shapes.items()
         }
-        table.notes.append("no box covers enough of a tile, so each labels the tile that holds its x and y")
+        table.notes.append(
+            "no box covers enough of a tile, so each labels the tile that holds its x and y; "
+            "to classify the boxes themselves, give the table to --objects in place of --tile"
+        )
         covers, chosen = _transfer(table, labelled, tiles, least, lines)
     regions = {
         number: values

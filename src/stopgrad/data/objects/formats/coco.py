@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 
 from stopgrad.data.labels.tables.spreadsheet import read_text
-from stopgrad.data.objects.outlines import Geometry, Outlines, runs_in
+from stopgrad.data.objects.outlines import Geometry, Outlines, own_id, runs_in
 from stopgrad.data.objects.scenes import Classes, Scenes
 from stopgrad.data.usual_names import some
 from stopgrad.errors import UsageError
@@ -36,23 +36,23 @@ def read(file: Path, scenes: Scenes, _: int) -> dict[int, Outlines]:
         ) from error
 
 
-def _scenes_by_id(content: Any, scenes: Scenes) -> dict[object, int]:
+def _scenes_by_id(content: Any, scenes: Scenes) -> dict[str, int]:
     images = content["images"]
     rows = scenes.rows([image["file_name"] for image in images], range(1, len(images) + 1))
     for image, scene in zip(images, rows, strict=True):
         if scene >= 0 and image.get("height") and image.get("width"):
             scenes.check_size(scene, float(image["height"]), float(image["width"]))
-    return {image["id"]: scene for image, scene in zip(images, rows, strict=True) if scene >= 0}
+    return {own_id(image["id"]): scene for image, scene in zip(images, rows, strict=True) if scene >= 0}
 
 
-def _annotations(content: Any, scene_of: dict[object, int]) -> Iterator[tuple[int, str, dict[str, Any]]]:
+def _annotations(content: Any, scene_of: dict[str, int]) -> Iterator[tuple[int, str, dict[str, Any]]]:
     """Yield the scene, the id and the entries of each object. Without distinct ids, they are numbered."""
     annotations = content["annotations"]
-    ids = [(one["image_id"], one.get("id")) for one in annotations]
-    has_ids = len(set(ids)) == len(ids) and all(own is not None for _, own in ids)
-    for number, one in enumerate(annotations, 1):
-        if one["image_id"] in scene_of and not one.get("iscrowd"):
-            yield scene_of[one["image_id"]], str(one["id"] if has_ids else number), one
+    ids = [(own_id(one["image_id"]), own_id(one.get("id"))) for one in annotations]
+    has_ids = len(set(ids)) == len(ids) and all(own for _, own in ids)
+    for number, (one, (image, own)) in enumerate(zip(annotations, ids, strict=True), 1):
+        if image in scene_of and one.get("iscrowd") in (None, 0, "0", ""):
+            yield scene_of[image], own if has_ids else str(number), one
 
 
 def _geometry(annotation: dict[str, Any], scenes: Scenes, scene: int) -> Geometry:

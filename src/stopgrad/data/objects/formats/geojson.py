@@ -10,7 +10,7 @@ import numpy as np
 from stopgrad.data.labels.shapes.vector_files import features_of, is_of_qupath, qupath_class
 from stopgrad.data.labels.tables.spreadsheet import read_text
 from stopgrad.data.labels.tools.qupath import DETECTIONS
-from stopgrad.data.objects.outlines import Geometry, Outlines
+from stopgrad.data.objects.outlines import Geometry, Outlines, own_id
 from stopgrad.data.objects.scenes import Classes, Scenes
 from stopgrad.data.usual_names import some
 from stopgrad.errors import UsageError
@@ -37,7 +37,7 @@ def _objects(content: Any) -> Iterator[tuple[str, dict[str, Any]]]:
     """Yield the id and the feature of each object. Without distinct ids, they are numbered."""
     features = [one for one in features_of(content) if one["geometry"]]
     features = list(filter(_is_detection, features)) or features
-    has_ids = len({one.get("id") for one in features} - {None}) == len(features)
+    has_ids = len({own_id(one.get("id")) for one in features} - {""}) == len(features)
     for number, one in enumerate(features, 1):
         if one["geometry"]["type"] == "MultiPoint":  # QuPath's tool for counting
             for at, point in enumerate(one["geometry"]["coordinates"], 1):
@@ -47,7 +47,7 @@ def _objects(content: Any) -> Iterator[tuple[str, dict[str, Any]]]:
                     single | {"properties": one.get("properties")},
                 )
         else:
-            yield str(one["id"] if has_ids else number), one
+            yield own_id(one["id"] if has_ids else number), one
 
 
 def _is_detection(feature: dict[str, Any]) -> bool:

@@ -1,6 +1,5 @@
 """Tables with a point, a box or a polygon in each row. Their columns are found as for the labels of tiles."""
 
-import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from functools import partial
@@ -23,7 +22,7 @@ from stopgrad.data.labels.tables.spreadsheet import LOOKED_AT, Row, read_text, r
 from stopgrad.data.labels.tables.table_columns import HEADINGS, OBJECT_IDS, heading
 from stopgrad.data.labels.tables.workbook import read_sheets
 from stopgrad.data.objects.formats.geojson import geometry_of
-from stopgrad.data.objects.outlines import Geometry, Outlines
+from stopgrad.data.objects.outlines import Geometry, Outlines, own_id
 from stopgrad.data.objects.scenes import Scenes
 from stopgrad.data.tiles._ground import Ground
 from stopgrad.data.usual_names import some
@@ -114,9 +113,7 @@ def _columns(
 def _ids(cells: dict[str, list[str]], used: list[int], owners: np.ndarray) -> list[str]:
     """Return the user's ids, if a column has one for each object of a scene. scikit-image calls it label."""
     for key in (key for key in (*OBJECT_IDS, "id", "label") if key in cells):
-        ids = [
-            re.sub(r"(?<=\d)[.,]0$", "", cells[key][at]) for at in used
-        ]  # as pandas writes them beside NaN
+        ids = [own_id(cells[key][at]) for at in used]
         are_distinct = len(set(zip(owners[used].tolist(), ids, strict=True))) == len(ids)
         if (
             all(ids)

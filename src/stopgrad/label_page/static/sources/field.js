@@ -207,7 +207,7 @@ export class Field extends Source {
     const changed = field.objects.filter(({ id, label, unsure }) => shown.has(id) && (shown.get(id).label !== label || Boolean(shown.get(id).unsure) !== unsure));
     for (const one of changed) Object.assign(one, { label: shown.get(one.id).label, unsure: Boolean(shown.get(one.id).unsure) });
     if (changed.length) this.#colour();
-    if (changed.length && this.grid.selection.length && page.isResumed) this.view.reveal(changed[0]); // as after an undo
+    if (page.isResumed && this.grid.selection.length) this.view.reveal(placeOf(this.grid.selection[0].id)); // as after an undo
     this.#page = page;
   }
 }
