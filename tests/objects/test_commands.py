@@ -10,7 +10,6 @@ import pytest
 import tifffile
 
 import stopgrad as sg
-from stopgrad.classifiers.labels import RESERVED
 from stopgrad.cli.classified import lines_of
 from stopgrad.data.sources import DataSettings
 from stopgrad.errors import UsageError
@@ -99,12 +98,9 @@ def test_split_merged_and_lost_objects_have_no_label_and_are_asked_again(run):
     assert {row["object"] for row in labelled if row["file"] == "f0.png"} == {"4", *map(str, range(6, 13))}
     assert "4 labels not used, as the object was split, merged or lost" in notes
     work = Labelling.open(Inputs.open(run, labels="labels.csv"))  # the run has remembered the new masks
-    free = {
-        name for name, lot in zip(work.record.ids, work.record.read().lots, strict=True) if lot >= RESERVED
-    }
-    again = sorted(free & {row["id"] for row in read_rows("classes.csv")[:11] if not row["label"]})
-    assert again
-    assert sorted(work.record.ids[one.row] for one in next_images(work) if one.asked == "chosen") == again
+    again = sorted(row["id"] for row in read_rows("classes.csv")[:11] if not row["label"])
+    assert len(again) == 3  # both pieces, and the merger
+    assert sorted(work.record.ids[one.row] for one in next_images(work)) == again
     assert sorted(suggest(run, len(again), "labels.csv", quiet=True)["chosen"]) == again
     assert (
         len(classified(run, objects="masks", labels="labels.csv")[0]) == 36

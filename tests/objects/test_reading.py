@@ -12,8 +12,8 @@ from PIL import Image
 
 from stopgrad.data.objects.formats import masks
 from stopgrad.data.objects.outlines import Outlines, painted
-from stopgrad.data.tiles._surroundings import surroundings
 from stopgrad.data.sources import DataSettings, load_all
+from stopgrad.data.tiles._surroundings import surroundings
 from stopgrad.errors import UsageError
 
 from .fields import CENTRES, HEIGHT, WIDTH, disc, field, found, mask, positions, save, write_rows, write_study

@@ -264,7 +264,9 @@ class LabelPage:
         work = self.work
         with self._one_thread():
             found = offers.skipped_images(work) if skipped else offers.next_images(work, only_random)
-        return described(work, {row: {"asked": asked, "suggestion": name} for row, asked, name in found})
+        again = {row: {"is_again": True} for row in work.record.to_ask_again()}
+        about = {row: {"asked": asked, "suggestion": name} | again.get(row, {}) for row, asked, name in found}
+        return described(work, about)
 
     def grid(self, wanted: Wanted) -> list[dict[str, Any]]:
         """Return images that seem to be of one class. Nothing is saved."""

@@ -17,7 +17,6 @@ from stopgrad.classifiers.labels import (
     CONFIRMED,
     DIRECTED,
     RANDOM,
-    RESERVED,
     Earlier,
     Entry,
     Mask,
@@ -187,13 +186,16 @@ class Record:
         return is_test
 
     def to_ask_again(self) -> list[int]:
-        """Return the unanswered objects that lie where labelled ones were split or merged."""
+        """Return the unanswered objects that lie where labelled ones were split or merged.
+
+        They are asked without a suggestion, so those that are kept for the random sample may be too.
+        """
         lost = [line.key for said in self._said() for line in said.placed.missing if line.label]
         if (objects := self._contents.objects) is None or not lost:
             return []
         known, names = self.read(), map(objects.name, objects.overlapping(lost))
         rows = np.array([self.row_of[name] for name in names if name in self.row_of], np.int64)
-        again: list[int] = rows[(known.labels.open & (known.lots >= RESERVED))[rows]].tolist()
+        again: list[int] = rows[known.labels.open[rows]].tolist()
         return again
 
     def rows_without_file(self) -> int:

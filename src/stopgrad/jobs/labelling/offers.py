@@ -33,7 +33,8 @@ def next_images(work: Labelling, only_random: bool = False) -> list[choice.Offer
         chosen = [choice.Offer(row, CHOSEN) for row in again[: choice.ROUND]]
     drawn = work.checker.drawn()
     chosen = [choice.Offer(offer.row, AUDITED) if offer.row in drawn else offer for offer in chosen]
-    return choice.with_random(chosen, known.labels, drawable(known, pool.unreadable))
+    offers = choice.with_random(chosen, known.labels, drawable(known, pool.unreadable))
+    return list({offer.row: offer for offer in offers}.values())  # one that is asked again may be drawn too
 
 
 def skipped_images(work: Labelling) -> list[choice.Offer]:
