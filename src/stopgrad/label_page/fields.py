@@ -33,7 +33,7 @@ class Fields:
 
     def __init__(self, work: Callable[[], Labelling], overview: Callable[[Labelling], Overview]) -> None:
         self._work, self._overview = work, overview
-        self._last: _Index | None = None
+        self._last: _FieldIndex | None = None
         self.getting = (self.fields, self.field, self.field_classes, self.piece)
 
     def fields(self) -> list[str]:
@@ -105,13 +105,13 @@ class Fields:
             key = "piece", paths[0], work.stamp(int(index.rows_of(scene)[0])), repr(how), box, size, band
             return Response(RECENT.get(key, jpeg, len), media_type="image/jpeg")
 
-    def _index(self, work: Labelling) -> "_Index":
+    def _index(self, work: Labelling) -> "_FieldIndex":
         if (last := self._last) is None or last.ids is not work.record.ids:
-            last = self._last = _Index(work)
+            last = self._last = _FieldIndex(work)
         return last
 
 
-class _Index:
+class _FieldIndex:
     """The ``scenes`` by their names, and the row in which each of the folder is ``stored``."""
 
     def __init__(self, work: Labelling) -> None:

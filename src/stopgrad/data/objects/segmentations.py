@@ -8,23 +8,39 @@ from collections.abc import Iterator
 from contextlib import suppress
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple, Protocol
 
 import numpy as np
 
 from stopgrad._utils.files import whole_file
 from stopgrad.data.files.caches.file_checks import Ints
+from stopgrad.data.files.stores import Files
 from stopgrad.data.objects.outlines import Outlines
 from stopgrad.data.objects.overlap import successors
+from stopgrad.data.tiles._ground import Ground
 from stopgrad.data.usual_names import composed
 from stopgrad.errors import UsageError
 from stopgrad.stored.formats import OUTLINES, check_npz, stamp_npz
 
-if TYPE_CHECKING:
-    from stopgrad.data.objects.store import Objects
+
+class Segmented(Protocol):
+    """What is needed here of `Objects`."""
+
+    files: Files
+    grounds: dict[int, Ground]
+    places: Ints
+
+    def rows_of(self, scene: int) -> range:
+        """Return the objects of a scene."""
+
+    def outlines(self, rows: Ints) -> Outlines:
+        """Return some objects of one scene."""
+
+    def point_side(self, scene: int) -> float:
+        """Return the side of the box that stands for a point."""
 
 
-class Earlier(NamedTuple):
+class Followed(NamedTuple):
     """The ``places`` (M, 5) of a scene's objects in another segmentation, and their ``rows`` now, or -1."""
 
     places: Ints
@@ -34,11 +50,11 @@ class Earlier(NamedTuple):
 class Segmentations:
     """The earlier outlines of some ``objects``. A file has the scenes that the others of its folder lack."""
 
-    def __init__(self, objects: "Objects") -> None:
+    def __init__(self, objects: Segmented) -> None:
         self._objects = objects
         self._files: dict[Path, _File] = {}
         self._stored = defaultdict[str, dict[str, tuple[_File, int]]](dict)  # by scene, then by key
-        self._followed: dict[str, Earlier] = {}
+        self._followed: dict[str, Followed] = {}
         self._kept_in: set[Path] = set()
 
     def look_in(self, folder: Path) -> None:
@@ -68,7 +84,7 @@ class Segmentations:
             self.look_in(folder)
         self._kept_in.add(folder)
 
-    def of(self, scene: int) -> Iterator[Earlier]:
+    def of(self, scene: int) -> Iterator[Followed]:
         """Yield the other segmentations of a scene, the latest first."""
         objects, rows = self._objects, self._objects.rows_of(scene)
         for key, (file, at) in reversed(list(self._stored.get(self._name(scene), {}).items())):
@@ -77,7 +93,7 @@ class Segmentations:
             if key not in self._followed:
                 earlier = file.outlines(at)
                 found = successors(earlier, objects.outlines(np.array(rows)), objects.point_side(scene))
-                self._followed[key] = Earlier(earlier.places, np.where(found < 0, -1, found + rows.start))
+                self._followed[key] = Followed(earlier.places, np.where(found < 0, -1, found + rows.start))
             yield self._followed[key]
 
     @cached_property
