@@ -97,6 +97,30 @@ def test_the_map_follows_the_folder(start):
     until(page, lambda: sum(map(int, sizes.all_inner_texts())) == 149)
 
 
+def test_the_map_is_not_laid_out_anew_under_a_lasso(start):
+    page = start("map")
+    sizes, box = page.locator(".legend small"), page.locator("canvas").bounding_box()
+    until(page, lambda: sum(map(int, sizes.all_inner_texts())) == 150)
+    page.mouse.move(box["x"] + 5, box["y"] + 5)
+    page.mouse.down()
+    page.mouse.move(box["x"] + 60, box["y"] + 60, steps=3)
+    with page.expect_response("**/api/label/map?*"):
+        Path("photos/000.png").unlink()
+    page.wait_for_timeout(500)
+    assert sum(map(int, sizes.all_inner_texts())) == 150
+    page.mouse.up()
+    until(page, lambda: sum(map(int, sizes.all_inner_texts())) == 149)
+
+
+def test_find_more_begins_with_the_rarest_class_and_stays_with_it(start):
+    give(5)
+    page = start("more")
+    expect(heading(page)).to_have_text("More of “stroma”")
+    press(page, ALL, "Enter")
+    page.reload()
+    expect(heading(page)).to_have_text("More of “stroma”")
+
+
 def test_matches_of_several_examples_are_labelled(start):
     Image.open("photos/003.png").save("003.tif")
     labels, page = give(3), start("search")
@@ -130,7 +154,7 @@ def test_find_more_saves_only_the_selected_and_undo_brings_the_grid_back(start):
     assert table() == labels | dict.fromkeys(chosen, "tumor")
     assert set(grid).isdisjoint(tiles(page))
     press(page, NEXT)
-    expect(page.get_by_text("19 images set aside")).to_be_visible()
+    expect(page.get_by_text("19 images passed over")).to_be_visible()
     press(page, UNDO, UNDO)
     assert (table(), tiles(page)) == (labels, grid)
 

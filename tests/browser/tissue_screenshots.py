@@ -85,7 +85,7 @@ class Pathologist:
 
     def write(self):
         self.post("leave_out", {"without": ["empty"]})
-        self.page.set_viewport_size({"width": 1366, "height": 1120})
+        self.page.set_viewport_size({"width": 1366, "height": 1230})
         self.page.goto(f"{self.home}/results")
         self.page.get_by_role("button", name="Write the results").click()
         self.page.get_by_role("link", name="Download the report").wait_for()

@@ -227,7 +227,11 @@ def test_the_command_knows_of_the_results_beside_its_table(page, stopgrad):
     assert "older results" not in printed.out + printed.err
     assert "too few labels" not in printed.out
     assert page.get("summary").json()["command"].endswith(others)
-    assert sg.classify("run", "classes.csv", quiet=True)["notes"][-1].endswith(f"run it with {others}")
+    assert not page.get("state").json()["outdated"]
+    page.post("rename", json={"old": "a", "new": "ring"})
+    assert sg.classify("run", "classes.csv", quiet=True)["notes"][-1].endswith(f"add {others}")
+    assert len(list(Path().glob("classes*.OUTDATED.txt"))) == 3
+    assert page.get("state").json()["outdated"]
 
 
 def test_a_class_to_find_is_kept_with_the_labels_and_stated_alike_everywhere(page, stopgrad):

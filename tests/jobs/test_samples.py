@@ -106,3 +106,11 @@ def test_an_earlier_report_stops_scoring_subfolders_once_there_are_other_labels(
     assert not any(words in page for words in (scored, "kNN", "same class", "class HE", "4 classes"))
     assert scored not in summary._repr_html_()
     assert Path("run/summary.json").read_bytes() == stored
+
+
+def test_a_baseline_is_that_of_the_tested_labels_and_says_so(prepared):
+    """A third of the folder is tumour, but these labels have more of it."""
+    run, names = slides(prepared, own_look=False), list(TRUTH)
+    labelled = [name for name in names if TRUTH[name] == "tumour"] + names[4:12] + names[16:23]
+    lines = lines_of(sg.classify(run, labels={name: TRUTH[name] for name in labelled}))
+    assert "of 75 labelled images (the largest class has 80 % of the tested labels)" in "\n".join(lines)

@@ -4,6 +4,7 @@ import errno
 import shutil
 from datetime import date
 from pathlib import Path
+from threading import Event
 from unittest import mock
 
 import pytest
@@ -184,3 +185,16 @@ def test_earlier_classes_keep_their_keys(prepared_run):
     before = keys(page := open_page(prepared_run, None, paint(Path("new"), range(200, 210))))
     save(page, "200.png", before[-1])
     assert keys(page) == before
+
+
+def test_a_stop_that_has_to_wait_says_so(prepared_run, monkeypatch):
+    background, has_begun, has_said = open_page(prepared_run).background, Event(), Event()
+    monkeypatch.setattr("stopgrad.label_page.background.PAUSE", 0.01)
+    monkeypatch.setattr(
+        "stopgrad.label_page.background.note", lambda said: "stopping" in said and has_said.set()
+    )
+    monkeypatch.setattr(background, "_advance", lambda: has_begun.set() or has_said.wait(60))
+    background.start()
+    has_begun.wait(60)
+    background.close()
+    assert has_said.is_set()

@@ -1,6 +1,7 @@
 """Results belong together, and the choices for them belong to the project."""
 
 import os
+import re
 import shutil
 from pathlib import Path
 
@@ -135,6 +136,9 @@ def test_conditions_and_sums_of_the_page_give_the_comparison_of_a_column(run):
     }
     assert "with each slide as one sample" in report
     assert "subfolder<" not in report
+    contents = re.findall('<a href="#(.*?)">(.*?)</a>', report.partition("</nav>")[0])
+    assert contents == re.findall('<section id="(.*?)"><h2>(.*?)</h2>', report)
+    assert [title for _, title in contents[:3]] == ["Result", "Each condition", "Each slide"]
     labels = {row["id"]: row["label"] for row in rows_of(FILE)}
     conditions = [arms[name[:6]] for name in NAMES]
     table("column.csv", file=NAMES, label=[labels.get(name, "") for name in NAMES], condition=conditions)

@@ -1,6 +1,7 @@
 """The report of `stopgrad classify`: one HTML file, from the entries of its result and some pictures."""
 
 import base64
+import re
 from collections.abc import Mapping, Sequence
 from datetime import date
 from html import escape
@@ -11,7 +12,7 @@ from stopgrad._utils.nouns import names_in, worded
 from stopgrad._utils.percent import UNKNOWN, in_percent, share_text
 from stopgrad.data.usual_names import counted
 from stopgrad.report.batches import batch_table
-from stopgrad.report.conclusions import difference_table, found_table, noun_of, noun_of_unit, unit_of
+from stopgrad.report.conclusions import difference_table, found_table, noun_of, unit_of
 from stopgrad.report.figures.samples import condition_panels, share_panels, value_boxes
 from stopgrad.report.page import frame, panel, section
 from stopgrad.report.sections import note, table, text
@@ -79,6 +80,9 @@ def render(content: Content) -> str:
     names = [escape(one) for one in (*names_in(content.result), _title(content), *content.caveats)]
     header, *sections = (worded(one, content.result["noun"], names) for one in (_header(content), *sections))
     sections.append(section("methods", "Methods", _methods(content)))
+    titles = re.findall('<section id="(.*?)"><h2>(.*?)</h2>', "".join(sections))
+    links = " · ".join(f'<a href="#{name}">{title}</a>' for name, title in titles)
+    header += f'<nav aria-label="Contents">{links}</nav>'
     has_charts = any('class="plot"' in drawn for drawn in samples.values())
     return frame(escape(_title(content)), header, sections, has_charts=has_charts)
 
@@ -215,7 +219,8 @@ def _comparison(content: Content, way: str) -> str:
     classes = [name for name in _in_order(result) if any(name in one["classes"] for one in pooled.values())]
     page = f"<p>{escape(comparison['says'])}</p>"
     if any(comparison["samples"].values()):
-        reading = f"Each point is one {noun_of_unit(comparison)}{_without(result)}, and each line their mean."
+        noun = content.noun(comparison["unit"])
+        reading = f"Each point is one {noun}{_without(result)}, and each line their mean."
         figure = condition_panels(comparison["samples"], classes[:PANELS], _share, content.colours)
         page += panel("", figure, f"{reading} {SAVE}", width=720)
     head, *rows = (
@@ -224,7 +229,8 @@ def _comparison(content: Content, way: str) -> str:
     if rows:
         page += table(head, rows, range(2, len(head))) + note(
             f"The intervals hold together with a chance of 95 %{escape(unit_of(comparison))}. They "
-            "include how the samples scatter, and the classifier's errors."
+            "include how the samples scatter, and the classifier's errors. "
+            "? marks one that is too wide to tell."
         )
     if len(pooled) * len(classes) <= MOST_CELLS:
         numbers = _numbers(

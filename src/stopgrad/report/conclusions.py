@@ -24,14 +24,10 @@ def difference_table(way: str, comparison: JsonObject) -> list[list[str]]:
 
 def unit_of(comparison: JsonObject) -> str:
     """Return the words that say what a sample is, if that is known."""
-    return f", with each {noun_of_unit(comparison)} as one sample" if comparison["unit"] else ""
-
-
-def noun_of_unit(comparison: JsonObject) -> str:
-    """Return what the samples of a comparison are called."""
-    names = [name for own in comparison["samples"].values() for name in own]
-    noun = noun_of(comparison["unit"], {comparison["unit"]: names})
-    return "folder" if noun == SAMPLE != comparison["unit"] else noun
+    if (unit := comparison["unit"]) is None:
+        return ""
+    noun = noun_of(unit, {unit: [name for own in comparison["samples"].values() for name in own]})
+    return f", with each {'folder' if noun == SAMPLE != unit else noun} as one sample"
 
 
 def noun_of(way: str, ways: Mapping[str, Iterable[str]]) -> str:

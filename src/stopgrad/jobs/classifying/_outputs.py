@@ -112,7 +112,7 @@ class OutputFiles:
         """Context in which the outputs are written. Earlier ones are marked until all are new."""
         places = {"out": self.out, "counts": self.counts, "report": self.report}
         places["onnx"] = None if self.onnx is None else Path(self.onnx)
-        places["folders"] = self.folders and self.folders.place.resolve()
+        places["folders"] = None if self.folders is None else self.folders.place.resolve()
         local = {flag: one for flag, one in places.items() if isinstance(one, Path)}
         is_set = sum(map(bool, places.values())) > 1
         # A single file is replaced whole. One that is missing needs no mark.

@@ -84,7 +84,8 @@ def add_shares(
             figures["new_samples"] = _in_new_samples(predictions, known, samples, way)
     if ALL in shares and not without and all(one["share"] for one in figures["classes"]):
         for one in figures["classes"]:  # the samples may have narrowed it
-            one["share"] = share_of(Interval(*shares[ALL][""]["classes"][one["name"]].values()))
+            whole = shares[ALL][""]["classes"][one["name"]]
+            one["share"] = share_of(Interval(whole["share"], whole["low"], whole["high"]))
     if len(shares) == len(ways):
         batch = result.embedded.source.settings.batch_column or ""
         is_counted = [name not in without for name in column]

@@ -259,7 +259,7 @@ def _in_words(entries: Mapping[str, tuple[Entry, Entry]], refused: int) -> str:
     names = {new.label for _, new in entries.values()}
     what = next(iter(entries)) if len(entries) == 1 else counted(len(entries), "image")
     if not entries:
-        return f"{counted(refused, 'image')} set aside"
+        return f"{counted(refused, 'image')} passed over"
     if names == {""}:
         had_labels = any(old.label for old, _ in entries.values())
         return f"removing the label of {what}" if had_labels else f"“unsure” for {what}"

@@ -19,6 +19,14 @@ export class Likely extends OfClass {
 }
 
 export class More extends OfClass {
+  /** By default the class with the fewest labels. It stays the default while it gets more. */
+  get name() {
+    const wanted = [this.query.get("name"), store.kept("rarest")].find((one) => store.classes.includes(one));
+    if (wanted || !store.classes.length) return wanted;
+    store.keep("rarest", store.classes.reduce((rarest, one) => (store.countOf(one) < store.countOf(rarest) ? one : rarest)));
+    return store.kept("rarest");
+  }
+
   async find() {
     const { name } = this;
     return name && { ...await store.get("more", { name }), suggestion: name, learns: true };
@@ -27,7 +35,7 @@ export class More extends OfClass {
   describe({ images, suggestion, refused }) {
     if (!suggestion) return ["Find more of a class", "First label one image of it, on the map or after a search."];
     const about = images.length ? "Select those that are of this class. The next ones learn from the others too." : "No image is left to offer.";
-    const more = [refused && `${counted(refused, "image")} set aside so far.`, !store.state.complete && "Not all images are ready yet."];
+    const more = [refused && `${counted(refused, "image")} passed over so far.`, !store.state.complete && "Not all images are ready yet."];
     return [`More of “${suggestion}”`, [about, ...more].filter(Boolean).join(" ")];
   }
 }
