@@ -260,6 +260,7 @@ def test_sums_and_conditions_reach_the_report_and_the_results_are_known_after_a_
     page = start("results")
     expect(page.get_by_role("link", name="Download the report")).to_be_visible()
     expect(page.get_by_label("Also copy the images")).to_be_checked()
+    expect(page.get_by_label("Files")).to_contain_text("150 images have a class, from 30 labels")
     page.get_by_text("Add up classes: tissue").click()
     page.get_by_role("button", name="Remove tissue").click()
     expect(page.get_by_label("Steps")).to_contain_text("outdated")

@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 from stopgrad.jobs.classifying._own_tables import folders_beside
 from stopgrad.jobs.classifying._sets import Shown, file_of_set, project_digest, read_set, shares_digest
 from stopgrad.jobs.classifying._unfinished import mark_beside
+from stopgrad.jobs.classifying.map_folder import MapFolder
 from stopgrad.jobs.labelling.commands import beside, out_for
 from stopgrad.jobs.labelling.labelling import Labelling
 
@@ -79,6 +80,8 @@ def _read(places: Mapping[str, Path]) -> tuple[dict[str, Any] | None, dict[str, 
     if not places["out"].is_file():
         return None, {}
     files = {_KEYS[flag]: str(place) for flag, place in places.items() if place.exists()}
+    if (maps := MapFolder(places["out"]).place).is_dir():
+        files["maps"] = str(maps)
     shown = {
         flag: read_set(place)[0] if place.exists() and not mark_beside(place).exists() else None
         for flag, place in places.items()

@@ -37,10 +37,10 @@ function accuracyOf(said, { headline }) {
 function filesOf(result) {
   const file = (name, about) => result[name] && make("li", {}, link(nameOf(result[name]), address("result", { name }), { target: "_self", download: "" }), ` ${about}`);
   return [
-    make("p", {}, `${number(result.images)} ${result.noun}s have a class, from ${number(result.labels)} labels. The files are in ${result.out.slice(0, -nameOf(result.out).length - 1)}.`),
+    make("p", {}, `${number(result.images)} ${store.state.noun}s have a class, from ${number(result.labels)} labels. The files are in ${result.out.slice(0, -nameOf(result.out).length - 1)}.`),
     make("ul", {}, ...[
-      file("report", "is the report, with the figures, pictures and methods."), file("out", `has the class of each ${result.noun}.`), file("shares_table", "has the shares in each sample."),
-      result.maps && result.noun === "object" && make("li", {}, `${nameOf(result.maps)} has each field with its objects marked.`),
+      file("report", "is the report, with the figures, pictures and methods."), file("out", `has the class of each ${store.state.noun}.`), file("shares_table", "has the shares in each sample."),
+      result.maps && store.state.noun === "object" && make("li", {}, `${nameOf(result.maps)} has each field with its objects marked.`),
       result.folders && make("li", {}, `${nameOf(result.folders)} has a folder for each class.`),
     ].filter(Boolean)),
     buttons(link("Download the report", address("result", { name: "report" }), { target: "_self", download: "", className: "button main" })),
