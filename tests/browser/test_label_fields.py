@@ -155,6 +155,9 @@ def test_a_slide_is_zoomed_and_its_objects_are_fetched_for_the_view(start, monke
     page = start("field", folder="fields", objects="masks")
     expect(page.get_by_label("Images", exact=True)).to_contain_text("Only 100 are drawn")
     assert abs(colour(page, (800, 600), size) - 60).max() < 4  # from the smaller level
+    page.get_by_label("Brighter").check()
+    assert abs(colour(page, (800, 600), size) - 180).max() < 12
+    assert page.locator(".grid > .head").bounding_box()["height"] < 50  # one line
     page.mouse.move(*in_field(page, (3060, 2245), size))
     for _ in range(9):
         page.mouse.wheel(0, -100)

@@ -19,6 +19,7 @@ export class FieldView {
   element = make("canvas", { role: "img", ariaLabel: "The field with its objects. “Select all” lists those in view." });
   band = 0;
   hasOutlines = true;
+  isBright = false;
   selected = new Set(); // ids
   #base = make("canvas"); // all but the selection, the lasso and the highlight
   #pieces = new Pieces(() => this.redraw());
@@ -178,6 +179,12 @@ export class FieldView {
   #paintField(context) {
     this.#enter(context);
     this.hasFailed = this.#pieces.paint(context, this.field, this.band, this.box, this.scale);
+    if (this.isBright) { // the picture is added to itself
+      context.save();
+      Object.assign(context, { globalCompositeOperation: "lighter" }).resetTransform();
+      for (const globalAlpha of [1, 0.5]) Object.assign(context, { globalAlpha }).drawImage(this.#base, 0, 0);
+      context.restore();
+    }
     const { visible } = this, room = Math.sqrt((this.width * this.height) / ROOM / Math.max(1, visible.length)), isCrowded = room < 0.5;
     this.dot = DOT * Math.min(1, Math.max(0.4, 2 * room));
     this.#drawn = { file: this.field.file, box: this.box, count: visible.length };

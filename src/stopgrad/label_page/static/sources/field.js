@@ -34,8 +34,10 @@ export class Field extends Source {
   next = button("", "ArrowRight", () => this.turn(1), { ariaLabel: "Next field", title: "Next field" });
   band = make("select", { onchange: () => this.restyle() }, new Option("all", 0), ...Array.from({ length: store.state.bands }, (_, at) => new Option(at + 1)));
   outlines = make("input", { type: "checkbox", checked: true, onchange: () => this.restyle() });
+  bright = make("input", { type: "checkbox", onchange: () => this.restyle() });
   controls = [
     this.previous, this.choice, this.next, make("label", { hidden: store.state.bands === 1 }, "Band ", this.band), make("label", {}, this.outlines, " Outlines"),
+    make("label", {}, this.bright, " Brighter"),
   ];
   tip = make("div", { className: "tip", ariaHidden: "true", hidden: true });
   legend = make("div", { className: "legend", tabIndex: 0 });
@@ -65,8 +67,8 @@ export class Field extends Source {
   }
 
   restyle() {
-    this.band.blur();
-    Object.assign(this.view, { band: this.band.value, hasOutlines: this.outlines.checked }).redraw();
+    document.activeElement.blur();
+    Object.assign(this.view, { band: this.band.value, hasOutlines: this.outlines.checked, isBright: this.bright.checked }).redraw();
   }
 
   async find() {
