@@ -3,7 +3,8 @@
 SET is one of the following, and FOLDER a copy of its repository:
 
 - nuclei: tests/resources/consep of RessCris2/pannuke_app. Its test fields are scored. With --tuning, a
-  quarter of the training fields are scored instead.
+  quarter of the training fields are scored instead. With --shared, 70 training tiles give both the labels and
+  the scored objects, as in a user's own folder.
 - smears: QaziAmmar/A-Dataset-and-Benchmark-for-Malaria-Life-Cycle-Classification-in-Thin-Blood-Smear-Images.
   Half of the drawn cells are infected, as far as there are any.
 - insects: md-121/yellow-sticky-traps-dataset.
@@ -17,6 +18,7 @@ pass serves many objects, its time is shared among all of them, whether they are
 import csv
 import json
 import os
+import random
 import shutil
 import sys
 import time
@@ -40,7 +42,7 @@ from stopgrad.embedding.on_demand import FullVectors
 from stopgrad.jobs.images import all_images
 from stopgrad.runs.loading import load_run
 
-LABELS, DRAWS, ADAPTED, CROP = (100, 500), 8, 500, 2.5
+LABELS, DRAWS, ADAPTED, CROP, SHARED = (100, 500), 8, 500, 2.5, 70
 Truth = Callable[[Objects, int], str]
 
 
@@ -124,7 +126,8 @@ def accuracies(vectors: list[np.ndarray], kinds: list[np.ndarray], is_forest: bo
                 labels = np.full(len(kinds[0]), None)
                 labels[rows] = kinds[0][rows]
                 model = sg.Classifier().fit(vectors[0], labels)
-            right.append(100 * np.mean(model.predict(vectors[1]) == kinds[1]))
+            hits = model.predict(vectors[-1]) == kinds[-1]
+            right.append(100 * np.mean(hits if len(vectors) > 1 else np.delete(hits, rows)))
         found.append(f"{np.mean(right):.1f} ± {np.std(right, ddof=1) / DRAWS**0.5:.1f}")
     return found
 
@@ -138,14 +141,19 @@ def main() -> None:
     parser.add_argument("--ways", nargs="+", default=["forest", "crops", "objects"])
     parser.add_argument("--settings", type=json.loads, default={}, help="of adapt for objects, as JSON")
     parser.add_argument("--tuning", action="store_true")
+    parser.add_argument("--shared", action="store_true")
+    parser.add_argument("--fields", type=int, help="use only the first so many")
+    parser.add_argument("--threads", type=int, default=1)
     given = parser.parse_args()
-    torch.set_num_threads(1)
+    torch.set_num_threads(given.threads)
     shutil.rmtree(work := given.work / given.set, ignore_errors=True)
     work.mkdir(parents=True)
     reader = {"nuclei": nuclei, "smears": smears, "insects": insects}[given.set]
-    files, scored, named, truth = reader(given.folder, work, given.tuning)
+    files, scored, named, truth = reader(given.folder, work, given.tuning or given.shared)
     folders = [work / "train", work / "test"]
-    for file, is_scored in zip(files, scored, strict=True):
+    if given.shared:
+        files, scored, folders = random.Random(0).sample(files, SHARED), [False] * SHARED, folders[:1]
+    for file, is_scored in zip(files[: given.fields], scored, strict=False):
         folders[is_scored].mkdir(exist_ok=True)
         os.symlink(file.resolve(), folders[is_scored] / file.name)
     stores: list[Any] = [
@@ -180,12 +188,12 @@ def main() -> None:
         lines.append([way, *accuracies(vectors, list(kinds), way == "forest"), f"{each:.1f}"])
         print(*lines[-1], sep="; ", file=sys.stderr)
     head = ["", *(f"from {count} labels, %" for count in LABELS), "ms an object"]
-    largest = 100 * np.unique(kinds[1], return_counts=True)[1].max() / len(kinds[1])
-    about = f"{len(kinds[1])} scored objects, {largest:.1f} % of them in the largest class."
+    largest = 100 * np.unique(kinds[-1], return_counts=True)[1].max() / len(kinds[-1])
+    about = f"{len(kinds[-1])} scored objects, {largest:.1f} % of them in the largest class."
     page = "\n\n".join(
         [
             f"`{harness.typed(__spec__)}`",
-            harness.machine("torch", threads=1),
+            harness.machine("torch", threads=given.threads),
             about,
             harness.markdown([head, *lines]),
         ]

@@ -4,12 +4,18 @@ With --masks, each .npy file below that folder is changed as another segmentatio
 to --shift pixels, each object grows or shrinks by a pixel or stays, and a twentieth each are lost, split by a
 random line, or merged with one that they touch. A tenth of the objects has a label.
 
-With --count, a slide with so many discs and its mask are written to --work, and their objects are read.
+With --count, a slide with so many discs and its mask are written to --work, and their objects are read. With
+--run, a copy of that run also embeds them for some seconds, gets made-up vectors for the rest, and classifies
+them all. Each step has a process of its own.
 """
 
 import resource
+import shutil
+import sys
 import time
 from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass
 from multiprocessing import get_context
 from pathlib import Path
 
@@ -17,15 +23,21 @@ import numpy as np
 import tifffile
 from scipy import ndimage
 
+import stopgrad as sg
 from benchmarks import harness
 from stopgrad.data.objects.following import followed
 from stopgrad.data.objects.outlines import Outlines, runs_in
 from stopgrad.data.objects.overlap import successors
 from stopgrad.data.sources import DataSettings, load_all
+from stopgrad.embedding.keys import keys_of
+from stopgrad.embedding.on_demand import FullVectors
+from stopgrad.embedding.vector_store import RECORD
+from stopgrad.jobs.images import all_images
+from stopgrad.runs.loading import load_run
 
 FATES, SHARE, LABELLED = ("kept", "lost", "split", "merged"), 0.05, 0.1
 WAYS = ("its outline", "its id alone")
-TILE, STEP = 512, 32
+TILE, STEP, CLASSES, LABELS = 512, 32, 4, 200
 
 
 def changed(
@@ -109,12 +121,62 @@ def write_slide(work: Path, count: int) -> None:
         )
 
 
-def read_slide(work: Path) -> str:
+def read_slide(work: Path) -> None:
+    assert load_all(DataSettings(name=str(work / "slides"), objects=str(work / "masks"))).images.ids
+
+
+def embed_slide(work: Path) -> None:
+    """Embed for one round, and make up the other vectors: four classes in noise."""
+    loaded, random = load_run(work / "run", "cpu"), np.random.default_rng(0)
+    part = all_images(loaded, {"name": str(work / "slides"), "objects": str(work / "masks")})[1].part
+    cache, rows = FullVectors(loaded, part), np.arange(len(part))
+    cache.compute(rows, UntilComputed(cache))
+    keys, centres = keys_of(part, cache.how), random.normal(0, 0.3, (CLASSES, loaded.encoder.width))
+    for some in np.array_split(rows[~cache.known], 100):
+        records = np.zeros(len(some), RECORD)
+        records["key"], records["loss"] = keys[some], np.nan
+        noise = random.standard_normal((len(some), loaded.encoder.width), np.float32)
+        cache.store.add(records, centres[some % CLASSES] + noise)
+    assert len(cache.complete(rows)) == len(rows)
+    labelled = random.choice(len(part), LABELS, replace=False).tolist()
+    lines = ["id,label", *(f"{part.name(row)},class {row % CLASSES}" for row in labelled)]
+    (work / "labels.csv").write_text("\n".join(lines), "utf-8")
+
+
+@dataclass
+class UntilComputed:
+    """Looks like a list of signals, which gets one when the first vectors are saved."""
+
+    cache: FullVectors
+
+    def __len__(self) -> int:
+        return int(self.cache.computed.any())
+
+
+def classify_slide(work: Path) -> None:
+    data = {"data": work / "slides", "objects": work / "masks", "labels": work / "labels.csv"}
+    sg.classify(work / "run", work / "classes.csv", device="cpu", **data)
+
+
+def measured(step: Callable[[Path], None], work: Path) -> list[str]:
     began = time.process_time()
-    ids = load_all(DataSettings(name=str(work / "slides"), objects=str(work / "masks"))).images.ids
-    peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1e6
-    seconds = time.process_time() - began
-    return f"{len(ids):,} objects were found in {seconds:.0f} s, in a process of at most {peak:.1f} GB."
+    step(work)
+    peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * 1024 / 1e9
+    return [step.__name__.partition("_")[0], f"{time.process_time() - began:.0f}", f"{peak:.2f}"]
+
+
+def many(work: Path, count: int, run: Path | None) -> str:
+    write_slide(work, count)
+    if run is not None:
+        shutil.rmtree(work / "run", ignore_errors=True)
+        shutil.copytree(run, work / "run")
+    lines = [["step", "processor seconds", "peak memory, GB"]]
+    for step in (read_slide, *((embed_slide, classify_slide) if run else ())):
+        with get_context("spawn").Pool(1) as pool:
+            lines.append(pool.apply(measured, [step, work]))
+        print(*lines[-1], file=sys.stderr)
+    stored = sum(file.stat().st_size for file in work.glob("run/*/*.piece")) / 1e9
+    return f"The stored vectors take {stored:.2f} GB.\n\n" * bool(run) + harness.markdown(lines)
 
 
 def main() -> None:
@@ -122,15 +184,14 @@ def main() -> None:
     parser.add_argument("--masks", type=Path)
     parser.add_argument("--shift", type=int, default=2)
     parser.add_argument("--count", type=int)
+    parser.add_argument("--run", type=Path, help="of adapt, for crowded fields")
     parser.add_argument("--work", type=Path, default=Path("runs/many-objects"))
     given = parser.parse_args()
     parts = [f"`{harness.typed(__spec__)}`", harness.machine("numpy")]
     if given.masks:
         parts.append(following(given.masks, given.shift))
     if given.count:
-        write_slide(given.work, given.count)
-        with get_context("spawn").Pool(1) as pool:
-            parts.append(pool.apply(read_slide, [given.work]))
+        parts.append(many(given.work, given.count, given.run))
     print(page := "\n\n".join(parts))
     if given.write:
         harness.save("objects_following", page + "\n")

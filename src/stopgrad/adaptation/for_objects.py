@@ -12,7 +12,7 @@ from stopgrad._utils.resize import NO_BORDER
 from stopgrad.adaptation.sources import FoundSource
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.config.auto import LARGE
-from stopgrad.data.objects.blocks import TOGETHER, crowd_of
+from stopgrad.data.objects.blocks import CROWDED, TOGETHER, crowd_of
 from stopgrad.data.parts import FilePart
 from stopgrad.data.sources import Dataset
 from stopgrad.errors import UsageError
@@ -20,8 +20,8 @@ from stopgrad.evaluation.published import USUAL_SIZE
 
 SIZES, FOR_BLOCKS = (96, 128), 196
 """The side at which the networks see a window is its own, within these limits; and that for a block."""
-CROWDED, WIDEST = 4, 1024
-"""Fields are crowded from so many objects in a block, unless a window has more pixels than this."""
+WIDEST = 1024
+"""Largest window in pixels with which blocks are used."""
 
 
 def with_object_defaults(

@@ -23,8 +23,8 @@ from stopgrad.data.parts import FilePart, fixed_permutation
 
 OVERLAP = 0.5
 """Least overlap of two blocks, in windows."""
-TOGETHER = 10
-"""Number of objects of a block that are drawn together."""
+CROWDED, TOGETHER = 4, 10
+"""Numbers of objects in a block: from which a field is crowded, and that are drawn together."""
 
 
 def objects_of(part: object) -> Objects | None:
@@ -76,8 +76,13 @@ def grouped(blocks: Ints) -> list[Ints]:
 
 
 def shuffled(part: FilePart) -> Tensor:
-    """Return all objects in a fixed random order, in which up to `TOGETHER` of a block follow each other."""
-    blocks, order = blocks_of(part), fixed_permutation(len(part)).numpy()
+    """Return all objects in a fixed random order, in which up to `TOGETHER` of a block follow each other.
+
+    In sparse scenes that are slow to decode, those of a scene do.
+    """
+    objects, blocks, order = objects_of(part), blocks_of(part), fixed_permutation(len(part)).numpy()
+    if objects and objects.needs_order and len(part) < CROWDED * blocks.max(initial=0):
+        blocks = objects.scene[part.rows]
     order = order[np.argsort(blocks[order], kind="stable")]
     places = np.arange(len(order))
     firsts = places - (places - np.searchsorted(blocks[order], blocks[order])) % TOGETHER
