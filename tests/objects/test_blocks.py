@@ -80,6 +80,15 @@ def test_objects_are_drawn_with_some_of_their_neighbours():
     assert 25 < np.count_nonzero(np.diff(blocks_of(part)[order])) < 50
 
 
+def test_sparse_objects_are_drawn_by_their_scenes_if_these_are_slow():
+    rows = [(f"f{number}.png", 10 + 45 * x, 10 + 35 * y) for number in range(6) for x, y in np.ndindex(3, 3)]
+    write_study(6)
+    part = found(write_rows("points.csv", [("file", "x", "y"), *rows]), window=8).images
+    assert np.count_nonzero(np.diff(part.store.scene[shuffled(part)])) > 30
+    part.store.needs_order = True
+    assert np.count_nonzero(np.diff(part.store.scene[shuffled(part)])) == 5
+
+
 def test_masks_lie_on_their_objects_in_all_views():
     save("fields/f0.png", 255 * (mask() == 2).astype(np.uint8))
     save("masks/f0.png", mask())
@@ -87,7 +96,7 @@ def test_masks_lie_on_their_objects_in_all_views():
     views = make_views(GRID, ("rotation", "flip"), {})[0]
     places = set()
     for number in range(8):
-        image, turned = _viewed(pixels, masks, views, 0, number)
+        image, turned = _viewed(pixels, masks, (views, 0, number))
         brightness = regions.colours(image, regions.regions_of(turned))[:, 0]
         assert brightness[1] > 0.8 > 0.1 > brightness[np.arange(12) != 1].max()
         places.add(int(turned[1].argmax()))

@@ -141,6 +141,7 @@ def _keep_for_later(
     batches = [(one.images, one.adapted) for one in (pool, *parts.values())]
     keep_vectors(folder, batches, began, features.settings.device)
     layers = features.settings.layers
+    # a cheap encoder would save little beside one network on a window, or a pass that objects share
     is_cheap = layers == "fields" or (layers == "rings" and len(features.sources) == 1)
     if not is_cheap and (cheap := fit_cheap_head(encoder, pool.images, pool.adapted, features.passes.device)):
         cheap.save(folder)

@@ -42,7 +42,7 @@ MIXTURES: dict[Layers, dict[Family, dict[str, float]]] = {
 }
 """The weight of each layer (see `stopgrad.networks.adapted`), after it is scaled to a total variance of 1."""
 RINGS: dict[Family, dict[str, float]] = {
-    "transformer": {"1r3": 1, "2r3": 1, "3r3": 1, "4r3": 1},
+    "transformer": {"3r3": 1, "4r3": 1},
     "convolutional": {"1r3": 1, "2r3": 1, "3r3": 1},
     "patches": {"1r3": 1},
 }
@@ -60,7 +60,7 @@ WEIGHTINGS: dict[Mixture, tuple[float, float]] = {
     "objects": (1.0, 1.25),
     "shapes": (RIDGE, POWER),
     "textures": (RIDGE, POWER),
-    "rings": (2.0, 1.5),
+    "rings": (30.0, 0.5),
     "fields": (30.0, 0.5),
 }
 """The ridge and the power of the solver."""

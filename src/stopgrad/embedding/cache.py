@@ -126,8 +126,9 @@ class VectorCache:
     @cached_property
     def _blocks(self) -> Ints | None:
         """The `blocks_of` the objects, if the encoder takes blocks."""
-        is_object = isinstance(self.part, FilePart) and objects_of(self.part)
-        return blocks_of(self.part) if is_object and for_blocks(self.loaded.encoder, self.part) else None
+        if isinstance(part := self.part, FilePart) and objects_of(part):  # only then is the encoder built
+            return blocks_of(part) if for_blocks(self.loaded.encoder, part) else None
+        return None
 
     def complete(self, rows: Ints, title: str = "Embedding") -> Ints:
         """Do `compute` with a progress bar, and return the ``rows`` that have a vector.

@@ -60,7 +60,7 @@ def of_objects(
     for group in groups:
         try:
             block = read_block(asked, group, size)
-            versions = (block if view is None else _viewed(*block, *view) for view in views)
+            versions = (block if view is None else _viewed(*block, view) for view in views)
             made.append(torch.stack([of_block(forward, network, *one) for one in versions], 1))
         except UnreadableImage:
             windows = torch.stack([part[row] for row in rows[group].tolist()])
@@ -70,8 +70,9 @@ def of_objects(
     return torch.cat(made)[torch.cat(list(map(torch.from_numpy, groups))).argsort()]
 
 
-def _viewed(pixels: Tensor, masks: Tensor, views: Views, seed: int, number: int) -> tuple[Tensor, Tensor]:
+def _viewed(pixels: Tensor, masks: Tensor, view: View) -> tuple[Tensor, Tensor]:
     """Return a random view of a block. It is neither cropped nor warped, since objects would leave it."""
+    views, seed, number = view
     ops = [op for op in views.first if not isinstance(op, RandomResizedCrop | Affine)]
     turns = [op for op in ops if isinstance(op, QuarterTurns | HorizontalFlip)]
     index = pixels.sum()[None] % 2**31  # the same, whichever objects are asked for

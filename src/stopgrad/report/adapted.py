@@ -14,7 +14,7 @@ LAYERS = {
     "objects": "objects (the last layers)",
     "shapes": "shapes (middle layers, by place)",
     "textures": "textures (all depths, averaged)",
-    "rings": "rings (early layers, averaged around the middle)",
+    "rings": "rings (layers averaged around the middle)",
     "fields": "fields (one pass for many objects, averaged in and around each)",
 }
 

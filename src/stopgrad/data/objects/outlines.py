@@ -47,7 +47,9 @@ class Outlines(NamedTuple):
         low, high = (extreme.reduceat(runs, firsts) for extreme in (np.minimum, np.maximum))
         boxes = np.stack([low[:, 1], low[:, 0], high[:, 2], high[:, 0] + 1], 1).astype(np.int64)
         counts = np.diff(np.r_[firsts, len(ids)])
-        runs -= np.repeat(low[:, [0, 1, 1]], counts, 0)
+        del order
+        for column, start in enumerate((0, 1, 1)):
+            runs[:, column] -= np.repeat(low[:, start], counts)
         names = np.array(list(map(str, ids[firsts].tolist())), str)
         return cls(names, boxes, counts, runs.astype(np.uint16))._within_limit()
 

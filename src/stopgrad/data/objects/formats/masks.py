@@ -40,7 +40,14 @@ def read(file: Path, scenes: Scenes, scene: int) -> dict[int, Outlines]:
             runs.append(found)
     except UnreadableImage as error:
         raise UsageError(str(error)) from error
-    return {scene: Outlines.of_runs(np.concatenate(ids), np.concatenate(runs))}
+    return {scene: Outlines.of_runs(_drained(ids), _drained(runs))}
+
+
+def _drained(strips: list[Values]) -> Values:
+    """Join arrays, and empty their list. The runs of a slide take hundreds of megabytes."""
+    joined = np.concatenate(strips)
+    strips.clear()
+    return joined
 
 
 def is_pickle(file: Path) -> bool:
