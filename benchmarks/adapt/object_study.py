@@ -3,8 +3,9 @@
     python -m benchmarks.adapt.object_study smears FOLDER --work WORK
 
 SET and FOLDER are those of `benchmarks.adapt.objects`. The stand-in sends the page's requests, and answers
-with the set's own labels. It labels 150 objects one by one, and then checks until the goal is stated. It
-waits for each fit, as a person is slower than these. A second call goes on where the first one ended.
+with the set's own labels. It labels 150 objects one by one, and then checks until the goal is stated. A
+person is slower than the fits, so it waits for one whenever the labels have grown by a quarter.
+A second call goes on where the first one ended.
 
 The smears name no patients. Their fields are dealt at random to twelve made-up ones in two arms, which
 therefore do not differ.
@@ -118,7 +119,7 @@ def answer(client: Client, images: list[dict[str, Any]], fields: Fields) -> dict
 def label_and_check(client: Client, fields: Fields, goal: float, rare: tuple[str, ...]) -> None:
     """Work until the page is done. With ``rare`` classes, the goal is to find those that have turned up."""
     client.wait()
-    state, stage = client.ask("state"), ""
+    state, stage, fitted = client.ask("state"), "", 0
     while sum(count for _, count in state["counts"]) < FIRST:
         state = answer(client, client.ask("next"), fields)
     while stage != "done":
@@ -131,7 +132,8 @@ def label_and_check(client: Client, fields: Fields, goal: float, rare: tuple[str
         print(
             stage, counts, {key: check.get(key) for key in ("at_least", "to_check", "to_audit")}, flush=True
         )
-        if not images or stage == "check":
+        if not images or (stage == "check" and sum(counts.values()) > 1.25 * fitted):
+            fitted = sum(counts.values())
             client.wait()
 
 

@@ -66,6 +66,14 @@ def test_mistakes_between_the_other_classes_cost_no_work():
         assert found[name]["at_least"] <= np.mean(work.delivered[truth == number] == number) < 0.9
 
 
+def test_the_small_doubts_of_the_large_classes_do_not_put_off_the_audit():
+    truth, predicted = folder(missed=0)
+    labels, confidence = answered(NOTHING, np.arange(45), truth), np.full(3000, 0.99)
+    work = Checking.of(labels, predicted, confidence, sg.Audit(90, find="c"), np.where(predicted == 2, 0, 2))
+    assert work.stage == AUDIT
+    assert work.figures()["to_check"] + work.figures()["to_audit"] < 1000
+
+
 def test_the_least_share_is_that_of_the_worst_table_with_so_many_errors():
     index, predicted = np.array([0, 1, -1, -1, -1, -1, -1, -1]), np.array([0, 1, 1, 1, 1, 0, 0, 0])
     work = Checking(Labels(("a", "b"), index, np.full(8, "")), predicted, np.ones(8), 0.9)

@@ -40,6 +40,9 @@ FEWEST_CHECKS = 0.05
 """Share of the remaining work below which checking is not worth another round."""
 THIRD = 0.05
 """Share of an image's doubt that goes to other classes than its best two."""
+CONFUSED = 0.2
+"""The errors between the classes to find and the rest, as a share of those that the confidences expect. The
+confidences rest on hard cases, and the small doubts of a large, easy class add up to far too many."""
 
 
 class Recall(TypedDict):
@@ -155,7 +158,7 @@ class Checking:
         if (wanted := self.wanted) is None or self.second is None:
             return self.chance_wrong
         rival = np.where(self._tested == self.predicted, self.second, self.predicted)
-        return self.chance_wrong * np.where(wanted[rival] != wanted[self._tested], 1, THIRD)
+        return CONFUSED * self.chance_wrong * np.where(wanted[rival] != wanted[self._tested], 1, THIRD)
 
     @property
     def delivered_confidence(self) -> Floats:
