@@ -1,5 +1,6 @@
 """The most similar vectors, by cosine. Shapes: N vectors, Q queries, D their width, K neighbours."""
 
+from functools import cached_property
 from importlib.util import find_spec
 
 import numpy as np
@@ -11,6 +12,8 @@ from stopgrad.evaluation import _nearest
 
 EXACT = 20_000
 """Most vectors whose pairs are all compared, if faiss is installed."""
+QUERIES = 32_768
+"""Number of an index's own vectors that are brought to length 1 at a time."""
 
 
 def unit(vectors: Tensor, mean: Tensor) -> Tensor:
@@ -30,12 +33,31 @@ def nearest(queries: Tensor, bank: Tensor, count: int) -> tuple[Tensor, Tensor]:
 
 
 class Index:
-    """Vectors (N, D) for an exact search. ``units`` are these without their ``mean``, at length 1."""
+    """Vectors (N, D) for an exact search, which compares them without their ``mean``."""
 
     def __init__(self, vectors: Tensor, mean: Tensor | None = None) -> None:
         if mean is None:
             mean = vectors.mean(0) if len(vectors) > 2 else torch.zeros_like(vectors[0])
-        self.mean, self.units = mean, unit(vectors, mean)
+        self.mean, self._vectors = mean, vectors
+
+    def __len__(self) -> int:
+        return len(self._vectors)
+
+    @cached_property
+    def units(self) -> Tensor:
+        """The `unit` of each vector. They take as much memory again, so `units_of` is better for a few."""
+        return unit(self._vectors, self.mean)
+
+    def units_of(self, rows: Tensor) -> Tensor:
+        """Return some of the `units`."""
+        return unit(self._vectors[rows], self.mean)
+
+    def nearest_among(self, rows: Tensor, count: int) -> tuple[Tensor, Tensor]:
+        """Return for each vector its `nearest` among some ``rows``, as places in these."""
+        bank = self.units_of(rows)
+        found = (nearest(unit(some, self.mean), bank, count) for some in self._vectors.split(QUERIES))
+        cosines, places = map(torch.cat, zip(*found, strict=True))
+        return cosines, places
 
     def search(self, query: Tensor, count: int) -> list[tuple[int, float]]:
         """Return the rows nearest to a vector (D,), or to several (Q, D), with their mean cosines."""

@@ -57,8 +57,7 @@ class Space:
     """The vectors (N, D) of a folder. If they are no fair sample of it, give its ``mean`` (D,).
 
     Attributes:
-        units: the vectors, centred and at length 1.
-        order: their rows (N,), shuffled.
+        order: the rows (N,), shuffled.
         anchors: the first A of these.
         reach: (A, A), how much of a label at one anchor arrives at another.
         locality: of the kernel, see `LOCAL`.
@@ -68,15 +67,19 @@ class Space:
 
     def __init__(self, vectors: Tensor, mean: Tensor | None = None) -> None:
         self.vectors, self.index = vectors, Index(vectors, mean)
-        self.units = self.index.units
-        self.order = _order(self.units)
+        self.order = _order(self.index)
         self.anchors = self.order[:ANCHORS]
         self._mainland = torch.arange(len(self.anchors))
-        cosines, self._attached = nearest(self.units, self.units[self.anchors], ATTACHED)
+        cosines, self._attached = self.index.nearest_among(self.anchors, ATTACHED)
         self._weights = attachment(cosines)
         joined = self.anchors, slice(NEIGHBOURS + 1)  # each anchor finds itself too
         self.reach = _reach(cosines[joined], self._attached[joined])
         self._scale = self._scale_reach()
+
+    @property
+    def units(self) -> Tensor:
+        """The vectors, centred and at length 1. A classifier does without this copy of them."""
+        return self.index.units
 
     @property
     def attached(self) -> tuple[Tensor, Tensor]:
@@ -113,7 +116,7 @@ class Space:
         other.reach[pairs] = _centred(self.reach[pairs] / self._scale)
         other._attached, other._weights = self._attached.clone(), self._weights.clone()
         if (moved := left_out[self._attached].any(1)).any():
-            other._attached[moved], other._weights[moved] = other._attach(self.units[moved])
+            other._attached[moved], other._weights[moved] = other._attach(self.index.units_of(moved))
         other._scale = other._scale_reach()
         return other
 
@@ -126,7 +129,7 @@ class Space:
 
     def _attach(self, units: Tensor) -> tuple[Tensor, Tensor]:
         """Return the anchors of some unit vectors, and their weights."""
-        cosines, places = nearest(units, self.units[self.anchors[self._mainland]], ATTACHED)
+        cosines, places = nearest(units, self.index.units_of(self.anchors[self._mainland]), ATTACHED)
         return self._mainland[places], attachment(cosines)
 
     def at(self, rows: Tensor, values: Tensor) -> Tensor:
@@ -142,15 +145,16 @@ class Space:
 
     def kernel_in_parts(self, rows: Tensor, others: Tensor) -> Iterator[Tensor]:
         """Yield the `kernel`, for `AT_ONCE` of the ``rows`` at a time."""
-        reached, units = self.at(others, self.reach).T.contiguous(), self.units[others].T
+        reached, units = self.at(others, self.reach).T.contiguous(), self.index.units_of(others).T
         for some in rows.split(AT_ONCE):
-            yield _joined(self.at(some, reached), self.units[some] @ units, self.locality)
+            yield _joined(self.at(some, reached), self.index.units_of(some) @ units, self.locality)
 
     def kernel_times(self, rows: Tensor, others: Tensor, weights: Tensor) -> Tensor:
         """Return the product of the `kernel` with ``weights`` of the ``others``. It takes less work."""
-        units = self.units[others].T
+        units = self.index.units_of(others).T
         direct = [
-            closeness(self.units[some] @ units, self.locality) @ weights for some in rows.split(AT_ONCE)
+            closeness(self.index.units_of(some) @ units, self.locality) @ weights
+            for some in rows.split(AT_ONCE)
         ]
         spread = self.at(others, self.reach).T @ weights
         return torch.cat(direct).add_(self.at(rows, spread), alpha=self.locality)
@@ -168,24 +172,25 @@ class Space:
         attached, weights = self._attach(units)
         reached = self.at(others, self.reach).T.contiguous()
         over_graph = embedding_bag(attached, reached, mode="sum", per_sample_weights=weights)
-        return _joined(over_graph, units @ self.units[others].T, self.locality)
+        return _joined(over_graph, units @ self.index.units_of(others).T, self.locality)
 
     def _parts(self, rows: Tensor, others: Tensor) -> tuple[Tensor, Tensor]:
         """Return how alike images are over the graph, and their cosines. Neither depends on the locality."""
-        return self.at(rows, self.at(others, self.reach).T), self.units[rows] @ self.units[others].T
+        cosines = self.index.units_of(rows) @ self.index.units_of(others).T
+        return self.at(rows, self.at(others, self.reach).T), cosines
 
 
 def _joined(over_graph: Tensor, cosines: Tensor, locality: float) -> Tensor:
     return closeness(cosines, locality).add_(over_graph, alpha=locality)
 
 
-def _order(units: Tensor) -> Tensor:
+def _order(index: Index) -> Tensor:
     """Shuffle the rows. A tenth of the anchors come from the images least like the rest: rare kinds."""
     random = np.random.default_rng(0)
-    order, rare = torch.from_numpy(random.permutation(len(units))), ANCHORS // 10
+    order, rare = torch.from_numpy(random.permutation(len(index))), ANCHORS // 10
     if len(order) > ANCHORS:
         rest = order[ANCHORS - rare :]
-        cosines = nearest(units, units[order[:rare]], 1)[0][rest, 0]
+        cosines = index.nearest_among(order[:rare], 1)[0][rest, 0]
         is_usual = cosines > cosines.kthvalue(max(rare, len(rest) // 100)).values
         rest[:] = rest[is_usual.int().argsort(stable=True)]
         for part in (order[:ANCHORS], order[ANCHORS:]):
