@@ -15,7 +15,7 @@ import pytest
 from PIL import Image
 from starlette.testclient import TestClient
 
-from stopgrad import cli, jobs
+from stopgrad import cli
 from stopgrad._utils import files, shell
 from stopgrad.data.files.storage import check_writable
 from stopgrad.data.finding import folder_files, huggingface, webdataset
@@ -23,6 +23,7 @@ from stopgrad.data.sources import DataSettings
 from stopgrad.diagnostics.remedies import as_flags
 from stopgrad.errors import UsageError
 from stopgrad.explorer.app import create_app
+from stopgrad.jobs import new_runs
 from stopgrad.report import answer
 from stopgrad.runs.folder import run_logger
 from stopgrad.server.notebooks import find_notebook
@@ -164,8 +165,8 @@ def test_a_data_set_of_the_hub_keeps_its_slash_and_gives_a_valid_folder(monkeypa
     monkeypatch.setattr(huggingface, "_open", refuse)
     with pytest.raises(UsageError, match="ylecun/mnist"):
         huggingface.find_huggingface(DataSettings.model_construct(dir=PureWindowsPath("ylecun/mnist")))
-    monkeypatch.setattr(jobs.new_runs, "WINDOWS", True)
-    assert jobs.new_runs.new_folder("hf:*.parquet", "byol", 0).name == "hf--.parquet-byol-0"
+    monkeypatch.setattr(new_runs, "WINDOWS", True)
+    assert new_runs.new_folder("hf:*.parquet", "byol", 0).name == "hf--.parquet-byol-0"
 
 
 def test_a_pattern_of_shards_keeps_its_folders(tmp_path, monkeypatch):

@@ -13,6 +13,7 @@ from stopgrad.classifiers.sample_shares import SampleShares
 from stopgrad.data.labels.tracking.choices import Choices
 from stopgrad.jobs.classifying.shares import within_samples
 from stopgrad.jobs.inputs import Inputs
+from stopgrad.label_page import opening
 from stopgrad.report.colours import colour_at
 
 from .conftest import rows_of
@@ -177,3 +178,12 @@ def test_images_that_are_set_aside_stay_in_their_folder_and_can_come_back(run):
     assert open_page(run).get("state").json()["aside"] == 3
     page.post("set_aside", json=[])
     assert classify()["images"] == 120
+
+
+@pytest.mark.parametrize("column", ["id", "file"])
+def test_a_run_reads_the_table_that_its_page_was_opened_with_before_any_answer(run, column):
+    table("mine.csv", **{column: NAMES[:40]}, label=TRUTH[:40])
+    before = Path("mine.csv").read_bytes()
+    opening.open_page(run, None, "mine.csv", "cpu", {}, anchored=False)
+    assert classify(labels=None).table["label"].dropna().tolist() == TRUTH[:40]
+    assert Path("mine.csv").read_bytes() == before

@@ -17,6 +17,7 @@ from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.jobs.labelling.offers import next_images
 from stopgrad.jobs.labelling.suggest import suggest
+from stopgrad.label_page.background import Background
 from stopgrad.runs.seen_labels import _Search, seen_labels_of
 
 from .fields import CENTRES, disc, field, found, kind_at, mask, read_rows, save, write_rows, write_study
@@ -273,3 +274,16 @@ def test_labels_that_have_shaped_the_encoder_are_known_in_a_new_segmentation(run
     inputs = Inputs.open(run)
     learned = _Search(inputs.loaded, inputs.settings, found("masks").images)
     assert learned.find([seen], np.ones(len(before), bool)).nonzero()[0].tolist() == [0, 30]
+
+
+def test_an_open_page_and_its_results_follow_a_new_segmentation(run):
+    sg.classify(run, "classes.csv", counts="classes-shares.csv", report="classes.html", quiet=True)
+    background = Background(Labelling.open(Inputs.open(run, None, "labels.csv", "cpu")), Path("classes.csv"))
+    assert background.classified["is_whole"]
+    assert not background.is_outdated()
+    (file,) = Path("masks").glob("f5*")
+    save(file, np.roll(mask(), 2, 1))  # the same number of objects, and none has a label
+    assert background.work.watch.look(at_once=True)
+    background._reopen()
+    assert background.work.record.ids == found("masks").images.ids
+    assert background.is_outdated()

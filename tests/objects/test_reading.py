@@ -3,6 +3,7 @@
 import json
 import pickle
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -10,6 +11,7 @@ import shapely
 import tifffile
 from PIL import Image
 
+from stopgrad.data.finding.folder import find_folder
 from stopgrad.data.objects.formats import masks
 from stopgrad.data.objects.outlines import Outlines, painted
 from stopgrad.data.sources import DataSettings, load_all
@@ -329,12 +331,41 @@ def test_boxes_and_masks_in_the_wrong_place_lead_to_objects():
     with pytest.raises(UsageError, match="--objects"):
         load_all(DataSettings(name="fields", labels=table))
     assert "--objects" in " ".join(load_all(DataSettings(name="fields", labels=table, tile=30)).found.notes)
-    for at in range(4):
-        save(f"tissue/images/f{at}.png", field(f"f{at}"))
-        save(f"tissue/inst/f{at}.npy", mask())
-    assert "--objects" in " ".join(load_all(DataSettings(name="tissue")).found.notes)
+    write_tissue("inst/f{}.npy", mask())
     with pytest.raises(UsageError, match="--objects"):
         load_all(DataSettings(name="tissue/images", labels="tissue/inst", tile=30))
+
+
+def write_tissue(other, pixels, images="images/f{}.png"):
+    for at in range(12):
+        save(f"tissue/{images.format(at)}", field(f"f{at}"))
+        save(f"tissue/{other.format(at)}", pixels)
+    return DataSettings(name="tissue", workers=0)
+
+
+def tops_of(settings):
+    listed = load_all(settings).found
+    return {listed.store.name(row).split("/")[0] for rows in listed.rows.values() for row in rows}
+
+
+@pytest.mark.parametrize("other", ["inst/f{}.npy", "nuclei/f{}.tif", "cellpose/f{}_seg.png"])
+def test_masks_beside_the_images_are_no_images_whatever_their_folder_is_called(other):
+    settings, top = write_tissue(other, mask()), other.split("/")[0]
+    assert tops_of(settings) == {"images"}
+    (skipped,) = load_all(settings).found.skipped
+    assert (skipped.count, top in skipped.path, "--objects" in skipped.reason) == (12, True, True)
+    assert len(load_all(settings.but(objects=f"tissue/{top}")).found.store) == 12 * len(BOXES)
+    of_an_old_run = SimpleNamespace(ids=[other.format(0)], labels=[None])
+    assert len(find_folder(settings.but(dir="tissue").following(of_an_old_run)).rows["train"]) == 24
+
+
+def test_masks_in_splits_are_no_images():
+    assert tops_of(write_tissue("inst/train/f{}.npy", mask(), "images/train/f{}.png")) == {"images"}
+
+
+@pytest.mark.parametrize("other", ["day2/f{}.png", "phone/f{}.jpg", "more/g{}.tif", "test/f{}.tif"])
+def test_further_images_beside_the_images_stay(other):
+    assert tops_of(write_tissue(other, field("f0"))) == {"images", other.split("/")[0]}
 
 
 def test_workers_get_the_same_windows():

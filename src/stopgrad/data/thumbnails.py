@@ -64,4 +64,6 @@ def small_jpegs(part: Part, rows: list[int], side: int = SMALL) -> list[bytes | 
         except UnreadableImage:
             return None
 
-    return list(in_parallel(part.announced(one), rows, "Making thumbnails", part.workers))
+    in_order = sorted(set(rows))  # a large scene is then decoded once for all its objects
+    made = in_parallel(part.announced(one), in_order, "Making thumbnails", part.workers)
+    return list(map(dict(zip(in_order, made, strict=True)).get, rows))

@@ -39,7 +39,7 @@ def open_page(
         with display() as shown:
             if shown.visible and not new.is_finished:
                 shown.note(f"{new.out} is adapted while you label; if you stop, the same command continues")
-        return LabelPage(work)
+        return _page_of(work, labels)
     inputs, changes = with_newest_run(inputs, classifier), data_changes(inputs.data)
     if anchored and "name" in changes and Path(changes["name"]).is_dir():
         changes["name"] = Path(changes["name"]).absolute()
@@ -47,4 +47,10 @@ def open_page(
         changes["objects"] = Path(changes["objects"]).absolute()
     if anchored:
         inputs = inputs.with_run(inputs.run.absolute())
-    return LabelPage(Labelling.open(inputs.with_data(changes), classifier))
+    return _page_of(Labelling.open(inputs.with_data(changes), classifier), labels)
+
+
+def _page_of(work: Labelling, labels: LabelsLike) -> LabelPage:
+    if isinstance(labels, str | Path) and labels != NONE:
+        work.record.remember_opened()
+    return LabelPage(work)

@@ -390,9 +390,17 @@ class Record:
         other._remember_written(copied=True)
         return other
 
+    def remember_opened(self) -> None:
+        """Do `remember_given` for a page, whose own table need not exist before the first answer."""
+        if table := next((one for one in reversed(self._layers.tables) if exists(one.place)), None):
+            self._remember_given(table)
+
     def remember_given(self) -> None:
         """Let the run read the same table when a command names none. Without a table, it forgets that."""
-        table, last = self.top, self.finder.defaults.last
+        self._remember_given(self.top)
+
+    def _remember_given(self, table: Table | None) -> None:
+        last = self.finder.defaults.last
         self._remember_objects()
         if self.own and (table is None or table.is_file):
             given = None if table is None or table.is_at(last) else table.place

@@ -4,6 +4,7 @@ import fnmatch
 import re
 from array import array
 from collections import defaultdict
+from collections.abc import Iterator
 from dataclasses import replace
 from itertools import chain
 from pathlib import Path
@@ -25,6 +26,7 @@ from stopgrad.data.labels.folders.folder_layout import (
     mask_files,
     mask_folders,
     stated_layout,
+    twin_folders,
 )
 from stopgrad.data.labels.folders.folder_tables import without_label_rasters
 from stopgrad.data.objects.finding import find_objects
@@ -41,6 +43,7 @@ from stopgrad.errors import UsageError
 Images = dict[Folder, dict[str, int]]
 """For each folder, the row of each of its images by name."""
 LEFT_AS_MASKS = "masks; they are read with --objects, or as images if data.layout is set"
+_LOSSLESS = {".png", ".tif", ".tiff", ".npy", ".bmp", ".gif", ".pgm"}
 
 
 def find_folder(settings: DataSettings) -> Found:
@@ -134,7 +137,8 @@ def _images(index: FolderIndex, settings: DataSettings) -> tuple[Images, list[Sk
     skipped = [Skipped(text, "data.exclude", count) for text, count in excluded.items() if count]
     notes = [f"data.exclude: no image is called {text}" for text, count in excluded.items() if not count]
     if settings.layout == "auto":
-        tops, masks = set(mask_folders(images)), defaultdict[str, list[str]](list)
+        tops = {*mask_folders(images), *_masks_of_any_name(index, images, settings)}
+        masks = defaultdict[str, list[str]](list)
         for folder, own in list(images.items()):
             if top := next((folder[:n] for n in range(len(folder) + 1) if folder[:n] in tops), None):
                 masks[f"in {top[-1]}/"] += images.pop(folder)
@@ -147,6 +151,24 @@ def _images(index: FolderIndex, settings: DataSettings) -> tuple[Images, list[Sk
             for where, own in masks.items()
         ]
     return images, skipped, notes
+
+
+def _masks_of_any_name(index: FolderIndex, images: Images, settings: DataSettings) -> Iterator[Folder]:
+    """Yield the `twin_folders` whose files are lossless and of another kind. A run keeps those that it has.
+
+    Files of the same kind may be further images that are numbered in the same way.
+    """
+
+    def kinds(top: Folder) -> set[tuple[str, bytes]]:
+        below = (own for folder, own in images.items() if folder[: len(top)] == top)
+        return {(suffix_of(name), forms[row].tobytes()) for own in below for name, row in own.items()}
+
+    forms, kept = index.checks.forms, settings.opened.splits
+    for twin, pictures in twin_folders(images):
+        own, start = kinds(twin), composed("/".join(twin)) + "/"
+        is_kept = kept is not None and any(composed(name).startswith(start) for name in kept.ids)
+        if {suffix for suffix, _ in own} <= _LOSSLESS and own.isdisjoint(kinds(pictures)) and not is_kept:
+            yield twin
 
 
 def _matcher(pattern: str) -> re.Pattern[str]:

@@ -90,7 +90,9 @@ def _from_record(
     metadata, choices = ModelMetadata.of(source, known).as_chosen_in(record), record.choices()
     project, images = "", folder_of(source.settings)
     if outputs.any_are_wanted:
-        listing = FolderWatch(images if isinstance(images, Path) else None, ()).listing
+        listing = FolderWatch(
+            images if isinstance(images, Path) else None, (), record.images.part.store
+        ).listing
         project = project_digest(source.loaded.folder.path, listing, record)
     outputs.check_for(source)
     inference = inference_for(source)

@@ -8,6 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from stopgrad.data.finding.folder_files import list_files
+from stopgrad.data.objects.store import Objects
 from stopgrad.errors import UsageError
 
 EVERY, SHARE = 1.0, 0.03
@@ -18,11 +19,13 @@ class FolderWatch:
     """Watches the folder of the ``images``, if they are on a disk, and the ``others`` that the page writes.
 
     Attributes:
-        listing: a hash of the images' names, sizes and times, as of the last `look`.
+        listing: a hash of the images' names, sizes and times, as of the last `look`. It includes the files
+            from which any objects of their ``store`` were read.
     """
 
-    def __init__(self, images: Path | None, others: Iterable[Path]) -> None:
+    def __init__(self, images: Path | None, others: Iterable[Path], store: object = None) -> None:
         self._cwd = Path.cwd()
+        self._masks = list(map(self._absolute, store.sources.files)) if isinstance(store, Objects) else []
         self._images = images and self._absolute(images)
         places = map(self._absolute, filter(None, (images, *others)))
         folders = sorted({folder for place in places for folder in (place, *place.parents)})
@@ -77,6 +80,9 @@ class FolderWatch:
             return ""
         for column in (*files.paths.columns("").values(), files.size, files.changed):
             digest.update(column.tobytes())
+        for file in self._masks:
+            with suppress(OSError):  # one that is gone changes the hash too
+                digest.update(b"%d %d " % ((status := file.stat()).st_size, status.st_mtime_ns))
         self._due = began + max(EVERY, (time.monotonic() - began) / SHARE)
         return digest.hexdigest()[:16]
 

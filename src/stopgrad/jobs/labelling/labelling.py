@@ -53,7 +53,9 @@ class Labelling:
         self.checker, self.sampler = Checker(record), Sampler(record)
         images = folder_of(record.settings)
         self.watch = FolderWatch(
-            images if isinstance(images, Path) else None, [self.folder, record.path.parent]
+            images if isinstance(images, Path) else None,
+            [self.folder, record.path.parent],
+            record.images.part.store,
         )
         if isinstance(encoder, ImageSource):
             self.supply = Supply.of(encoder)

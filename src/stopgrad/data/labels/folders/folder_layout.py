@@ -6,8 +6,9 @@ folder and the setting that decides.
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
+from itertools import product
 
 from stopgrad.data.labels.interpreter import labels_of, named_classes
 from stopgrad.data.usual_names import (
@@ -150,6 +151,21 @@ def mask_folders(tree: Tree) -> list[Folder]:
             ):
                 found.append(own)
     return found
+
+
+def twin_folders(tree: Tree) -> Iterator[tuple[Folder, Folder]]:
+    """Yield each folder that repeats the file names of a folder such as images/ beside it, with that one.
+
+    >>> list(twin_folders({("images",): ["a.jpg"], ("inst",): ["a.npy"], ("more",): ["b.jpg"]}))
+    [(('inst',), ('images',))]
+    """
+    children = _children(tree)
+    for parent, names in children.items():
+        plain = [name for name in names if _of_images(name) and not core(name)]
+        others = [name for name in names if core(name) and core(name) not in LABELLED | UNLABELLED]
+        for name, images in product(others, plain):
+            if _named_alike(tree, children, own := (*parent, name), (*parent, images)):
+                yield own, (*parent, images)
 
 
 def mask_files(names: Iterable[str], outputs: bool = True) -> set[str]:
