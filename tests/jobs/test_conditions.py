@@ -72,6 +72,16 @@ def test_the_unit_is_the_coarsest_sample_of_a_condition():
     assert compared(arm="a a b b", subfolder="a/cat a/dog b/cat b/dog") == {"arm": (None, [0, 0])}
 
 
+def test_the_folders_of_patients_are_no_conditions_although_each_has_several_fields():
+    fields = "a b c d e f g h"
+    assert compared(subfolder="P1 P1 P2 P2 P3 P3 P4 P4", scene=fields) == {}
+    named = compared(condition="x x x x y y y y", subfolder="Al Al Bo Bo Cy Cy Di Di", scene=fields)
+    assert named == {"condition": ("subfolder", [2, 2])}
+    for arms in ("day1 day2", "5mg 10mg", "cold warm"):
+        folders = " ".join(np.repeat(arms.split(), 4))
+        assert compared(subfolder=folders, scene=fields) == {"subfolder": ("scene", [4, 4])}
+
+
 def study(prepared, arms, infected):
     """Patients of 40 cells each, with these numbers of infected ones."""
     truth = [("coarse", "medium")[i % 2] if i < count else "fine" for count in infected for i in range(40)]

@@ -187,3 +187,27 @@ def test_a_run_reads_the_table_that_its_page_was_opened_with_before_any_answer(r
     opening.open_page(run, None, "mine.csv", "cpu", {}, anchored=False)
     assert classify(labels=None).table["label"].dropna().tolist() == TRUTH[:40]
     assert Path("mine.csv").read_bytes() == before
+
+
+@pytest.mark.parametrize("copy", [shutil.copy, shutil.move])
+def test_the_choices_follow_into_a_copied_or_renamed_table(run, copy):
+    (page := open_page(run)).post("leave_out", json={"without": ["fine"]})
+    page.post("sum", json={"name": "all", "classes": ["coarse", "medium"]})
+    copy(FILE, "final.csv")
+    for name in NAMES[1:4:2]:
+        result = classify(labels="final.csv")
+        assert (result.without, result.sums) == (["fine"], {"all": ["coarse", "medium"]})
+        save(open_page(run, "final.csv"), name, TRUTH[1]).raise_for_status()
+
+
+def test_a_renamed_class_stays_left_out_in_a_copied_table(run):
+    open_page(run).post("leave_out", json={"without": ["fine"]})
+    open_page(run, shutil.copy(FILE, "final.csv")).post("rename", json={"old": "fine", "new": "glass"})
+    assert classify(labels="final.csv").without == ["glass"]
+
+
+def test_the_results_keep_their_name_when_images_are_set_aside(run):
+    classify(**PAGES)
+    open_page(run).post("set_aside", json=NAMES[50:70]).raise_for_status()
+    state = open_page(run).get("state").json()
+    assert (Path(state["classified"]["out"]).name, state["outdated"]) == ("classes.csv", True)

@@ -281,9 +281,19 @@ def test_an_open_page_and_its_results_follow_a_new_segmentation(run):
     background = Background(Labelling.open(Inputs.open(run, None, "labels.csv", "cpu")), Path("classes.csv"))
     assert background.classified["is_whole"]
     assert not background.is_outdated()
-    (file,) = Path("masks").glob("f5*")
-    save(file, np.roll(mask(), 2, 1))  # the same number of objects, and none has a label
+    for file in Path("masks").glob("f[3-5]*"):
+        save(file, np.roll(mask(), 2, 1))  # the same number of objects, and none has a label
     assert background.work.watch.look(at_once=True)
     background._reopen()
     assert background.work.record.ids == found("masks").images.ids
-    assert background.is_outdated()
+    assert (background.classified["out"], background.is_outdated()) == ("classes.csv", True)
+
+
+def test_notes_and_errors_speak_of_objects(run):
+    rows = [(row["id"], row["label"], "red") for row in read_rows("labels.csv")]
+    write_rows("two.csv", [("id", "label", "label_2"), *rows])
+    agreeing = sum(row[1] == "red" for row in rows)
+    assert f"agree for {agreeing} of 36 objects" in classified(run, labels="two.csv")[1]
+    (Path(run) / "classifier.safetensors").unlink()
+    with pytest.raises(UsageError, match=r"no object of .* has a label .*; add --labels"):
+        sg.classify(run, labels=write_rows("none.csv", [("id", "label"), (rows[0][0], "")]), quiet=True)

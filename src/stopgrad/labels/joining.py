@@ -40,7 +40,7 @@ def known_from(
     if seen is not None:
         learned, inherited = seen.among(labels.known)
     seconds = _second_answers(layers) if values is None else []
-    contested, agreement = _compared(lines, seconds, ids)
+    contested, agreement = _compared(lines, seconds, ids, _noun(finder))
     notes = [*_notes(finder, layers, labels, draw, overruled), *agreement]
     return KnownLabels(
         labels=labels,
@@ -124,19 +124,23 @@ def _second_answers(layers: Layers) -> list[tuple[str, dict[int, str]]]:
 
 
 def _compared(
-    lines: Mapping[int, Line], seconds: Sequence[tuple[str, Mapping[int, str]]], ids: Sequence[str]
+    lines: Mapping[int, Line], seconds: Sequence[tuple[str, Mapping[int, str]]], ids: Sequence[str], noun: str
 ) -> tuple[Mask | None, list[str]]:
     """Return the images (N,) whose label another person contests, and a note for each of the ``seconds``."""
     contested, notes = np.zeros(len(ids), bool), []
     for source, answers in seconds:
         both = {row: answer for row, answer in answers.items() if row in lines and lines[row].label}
         contested[differing := [row for row in both if differ(lines[row].label, both[row])]] = True
-        says = [about_agreement([(ids[row], lines[row].label, both[row]) for row in both])] * bool(both)
+        says = [about_agreement([(ids[row], lines[row].label, both[row]) for row in both], noun)] * bool(both)
         says += ["the first is used, and the table of classes flags these as 'disputed'"] * bool(differing)
         if alone := [ids[row] for row in answers if row not in both]:
             says.append(f"{counted(len(alone), 'second answer')} without a first not used: {some(alone)}")
         notes.append(f"{source}: {'; '.join(says) or 'has no answers to compare'}")
     return contested if seconds else None, notes
+
+
+def _noun(finder: Finder) -> str:
+    return "object" if finder.folder.settings.objects else "image"
 
 
 def _notes(finder: Finder, layers: Layers, labels: Labels, draw: Draw, overruled: list[int]) -> Iterator[str]:
@@ -147,7 +151,8 @@ def _notes(finder: Finder, layers: Layers, labels: Labels, draw: Draw, overruled
         yield from table.read().notes
     is_reserved = draw.lots < RESERVED
     if count := int((~labels.known & np.isin(labels.asked, (SKIPPED, RANDOM)) & is_reserved).sum()):
-        yield f"{counted(count, 'random image')} got no label; the figures leave out such images"
+        noun = _noun(finder)
+        yield f"{counted(count, f'random {noun}')} got no label; the figures leave out such {noun}s"
     if overruled:
         names = some(ids[row] for row in overruled)
         yield f"{layers.tables[-1].place} overrules your other labels for {names}"

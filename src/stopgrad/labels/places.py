@@ -15,6 +15,7 @@ from typing import Any
 from stopgrad._utils.files import write_text
 from stopgrad.data.files.storage import Place, exists, file_digest, in_bucket, place_of
 from stopgrad.data.finding.data_names import folder_of, is_own
+from stopgrad.data.labels.tracking.choices import Choices
 from stopgrad.data.labels.tracking.content import Fingerprint
 from stopgrad.data.labels.tracking.history import History, folder_beside
 from stopgrad.data.sources import DataSettings
@@ -104,6 +105,14 @@ class Places:
     def folders(self) -> list[Path]:
         """The run, and the folder in which the table that was last written is or was."""
         return [self.run, *([] if (trace := self._last_written()) is None else [trace.place.parent])]
+
+    @property
+    def choices(self) -> Choices | None:
+        """Those that were made with the table that was last written, even if that has been renamed."""
+        table = self.default if (trace := self._last_written()) is None else trace.place
+        with suppress(UsageError):  # a damaged record is reported to those who use its table
+            return History.read(folder_beside(table)).choices
+        return None
 
     @property
     def given(self) -> Place | None:

@@ -112,6 +112,7 @@ class Record:
         self._learned = self._learned_by(loaded)
         self._earlier: Earlier | None = None
         self._earlier_choices = Choices()
+        self._inherit_choices()
         self._earlier_order: Sequence[str] = ()
         self._whatever_classes = False
         self._threads = RLock()
@@ -413,6 +414,11 @@ class Record:
             with suppress(OSError):  # labels can be used where nothing can be written
                 keep_objects(self._loaded.folder, self._loaded.settings.data, self.settings)
 
+    def _inherit_choices(self) -> None:
+        """Give a copied or renamed table the project's choices. Its first change saves them with it."""
+        if self.own and not any(said.choices for said in self._said()):
+            self._earlier_choices = self._places.choices or Choices()
+
     def _keep_outlines(self) -> None:
         """Keep the objects with the run and with the tables, so that their labels can follow them."""
         if (objects := self._contents.objects) is not None:
@@ -462,6 +468,8 @@ class Record:
         with self._threads:
             below = [other.read() for other in others]
             with table.changing() as said:
+                if self._earlier is None and self._earlier_choices != Choices():
+                    said.history.choices = said.history.choices or self._earlier_choices
                 yield said, current(self.finder, self._layers, [*below, said])
             with suppress(OSError):  # the labels are saved, even if the run cannot be written
                 self._remember_written()

@@ -287,9 +287,7 @@ def _accuracy(content: Content) -> str:
     )
     verdict = (about or "") + result["verdict"]
     if _is_stated(result) and not about:  # that the labels are too few would contradict the audit
-        verdict = (
-            f"This table is {result['this_table']['text']}. The accuracy on new images was not measured."
-        )
+        verdict = f"This table: {result['this_table']['text']}. The accuracy on new images was not measured."
     page = f"<p>{escape(verdict)} {AS_TRUE}</p>"
     if confusions := result["confusions"]:
         rows = [[escape(one["label"]), escape(one["predicted"]), f"{one['images']:,}"] for one in confusions]

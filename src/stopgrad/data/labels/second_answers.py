@@ -46,7 +46,7 @@ def differ(first: str, second: str) -> bool:
     return class_key(first) != class_key(second)
 
 
-def about_agreement(answers: Sequence[Answers]) -> str:
+def about_agreement(answers: Sequence[Answers], noun: str = "image") -> str:
     """Count the images with two answers that agree, and list the others.
 
     >>> about_agreement([("a.png", "ring", "Ring"), ("b.png", "ring", "fine")])
@@ -54,7 +54,8 @@ def about_agreement(answers: Sequence[Answers]) -> str:
     """
     disputed = [f"{image} ({first}, {second})" for image, first, second in answers if differ(first, second)]
     listed = f", and differ for {some(disputed, LISTED)}" if disputed else ""
-    return f"the two answers agree for {len(answers) - len(disputed):,} of {counted(len(answers))}{listed}"
+    agreeing = len(answers) - len(disputed)
+    return f"the two answers agree for {agreeing:,} of {counted(len(answers), noun)}{listed}"
 
 
 def about_repeated_rows(answers: Sequence[Answers]) -> str:

@@ -74,6 +74,10 @@ def comparisons(
             continue
         unit = _unit(ways, way, classes)
         are_samples = unit is None or divide_alike(conditions, ways[unit])
+        are_samples |= unit == "scene" and _are_numbered(names)
+        are_samples |= any(
+            divide_alike(conditions, ways[one["unit"]]) for one in found.values() if one["unit"]
+        )
         if are_samples and way not in named and not any(map(_is_reference, names)):
             continue  # these folders or batches are the samples themselves
         samples, parts = {name: dict[str, SampleFigures]() for name in names}, []
@@ -124,6 +128,13 @@ def _path(condition: str, sample: str) -> str:
 
 def _are_classes(folders: Collection[str], classes: Collection[str]) -> bool:
     return 2 * sum(basename(folder) in classes for folder in folders) > len(folders)
+
+
+def _are_numbered(names: Names) -> bool:
+    """Whether some names only count their samples, as P1 and P2 do. Day 1 and dose 2 are conditions."""
+    found = [re.fullmatch(r"([^\W\d_]*)[\W_]*\d+", basename(name).lower()) for name in names]
+    words = {one and one[1] for one in found}
+    return len(words) == 1 and words.isdisjoint((None, GROUP, "week", "month", *CONDITIONS, *TIMES))
 
 
 def _is_reference(name: str) -> bool:

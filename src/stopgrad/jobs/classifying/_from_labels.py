@@ -184,6 +184,11 @@ def _stamps_of_labelled(source: ImageSource, known: KnownLabels) -> dict[str, by
 
 def _no_labels(source: ImageSource, notes: list[str]) -> UsageError:
     why = f" ({'; '.join(notes)})" if notes else ""
+    if source.settings.objects:  # their subfolders are no classes
+        return UsageError(
+            f"classify: no object of {source.settings.name} has a label{why}; add --labels FILE, or run: "
+            f"stopgrad label {quote(str(source.run))}"
+        )
     return UsageError(
         f"classify: no image of {source.settings.name} has a label{why}; sort some into subfolders of two or "
         f"more classes, add --labels FILE, or run: stopgrad label {quote(str(source.run))}"

@@ -1,6 +1,7 @@
 """Names for tables of classes that the user has not named. Such a table replaces only its earlier version."""
 
 import csv
+import hashlib
 import itertools
 import os
 import re
@@ -16,9 +17,12 @@ from stopgrad.data.files.identity import pixel_digest
 from stopgrad.data.files.receipts import Receipt
 from stopgrad.data.files.storage import file_digest
 from stopgrad.data.finding.data_names import folder_of
+from stopgrad.data.finding.set_aside import paths_aside
 from stopgrad.data.labels.tables.sheet import as_text
+from stopgrad.data.objects.store import Objects
 from stopgrad.data.parts import Part
 from stopgrad.data.sources import DataSettings
+from stopgrad.data.tiles.grid import file_of
 from stopgrad.errors import ReadFailure
 from stopgrad.jobs.classifying.class_folders import ClassFolders
 from stopgrad.jobs.classifying.map_folder import MapFolder
@@ -70,7 +74,11 @@ class OwnTables:
         return self.run / _TOKEN.with_stem(_TOKEN.stem + suffix_of(self.settings, self.own))
 
     def _is_own(self, table: Path) -> bool:
-        origin = Receipt(table).origin()
+        origin, root = Receipt(table).origin(), folder_of(self.settings)
+        aside = paths_aside(root) if isinstance(root, Path) else ()
+        if origin and aside and _middle_id(table, file_digest(table)) in map(as_text, aside):
+            token = self._token.read_bytes().partition(b"\n")[0]  # the rest of its origin decides
+            return origin.split(b"\n", 2)[::2] == [token, os.fsencode(self.labels)]
         return (
             origin == self._origin(table)
             if origin
@@ -85,6 +93,9 @@ class OwnTables:
     def _picture_of(self, table: Path) -> bytes:
         """Hash an image of a table, if it is still there. A folder may be emptied and filled again."""
         listed = _middle_id(table, file_digest(table))
+        if isinstance(objects := self.part.store, Objects):  # its scene outlasts a new segmentation
+            scenes = (at for at in objects.grounds if as_text(objects.files.name(at)) == file_of(listed))
+            return b"".join(hashlib.sha256(objects.identity(at, True)).hexdigest().encode() for at in scenes)
         for row, name in enumerate(self.part.ids):
             if listed.endswith(name) and as_text(name) == listed:  # the quick test first
                 return pixel_digest(self.part, row).text.encode()

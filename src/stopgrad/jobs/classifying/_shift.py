@@ -71,7 +71,7 @@ def compare(saved: SavedModel, file: Path, images: Inference, align: bool) -> Sh
     """Measure the shift. With ``align``, save an aligned classifier, or find one for a few images."""
     model = saved.model
     vectors = images.sample(max(COMPARED, fewest_images(model) * 11 // 10))[1]  # some may be damaged
-    with phase("Comparing the images", kept=False):
+    with phase("Looking for a shift", kept=False):
         shift = measure_shift(model, vectors)
         reason = TWICE if saved.metadata.aligned_from else obstacle(model, vectors, shift)
     found = ShiftComparison(saved, file, shift, reason, align, saved, file, shift)

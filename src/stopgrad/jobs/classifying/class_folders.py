@@ -168,7 +168,7 @@ class ClassFolders:
         missing = [(one, file) for one, file in zip(originals, wanted, strict=True) if file not in ours]
         with (
             (self.place / LIST).open("a", encoding="utf-8", buffering=1) as log,
-            phase("Sorting the images", len(missing), kept=False) as going,
+            phase("Sorting into folders", len(missing), kept=False) as going,
             part.read_ahead(one.row for one, _ in missing),
         ):
             for one, file in missing:
