@@ -182,10 +182,11 @@ def test_images_that_are_set_aside_stay_in_their_folder_and_can_come_back(run):
 
 @pytest.mark.parametrize("column", ["id", "file"])
 def test_a_run_reads_the_table_that_its_page_was_opened_with_before_any_answer(run, column):
-    table("mine.csv", **{column: NAMES[:40]}, label=TRUTH[:40])
+    table("mine.csv", **{column: NAMES[39::-1]}, label=TRUTH[39::-1])
     before = Path("mine.csv").read_bytes()
-    opening.open_page(run, None, "mine.csv", "cpu", {}, anchored=False)
-    assert classify(labels=None).table["label"].dropna().tolist() == TRUTH[:40]
+    page = opening.open_page(run, None, "mine.csv", "cpu", {}, anchored=False)
+    assert classify(labels=None, **PAGES).table["label"].dropna().tolist() == TRUTH[:40]
+    assert (page.state()["classified"]["labels"], page.state()["outdated"]) == (40, False)
     assert Path("mine.csv").read_bytes() == before
 
 

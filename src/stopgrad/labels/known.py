@@ -90,7 +90,9 @@ class KnownLabels:
     def basis(self) -> tuple[object, ...]:
         """Return a value that is equal as long as `classify` would give the same."""
         labels = self.labels
-        return labels.classes, labels.index.tobytes(), labels.asked[~labels.open].tobytes(), self._samples()
+        classes = sorted(labels.classes)  # their order depends on how the table was read
+        index = np.array([*map(classes.index, labels.classes), -1], np.int64)[labels.index]
+        return classes, index.tobytes(), labels.asked[~labels.open].tobytes(), self._samples()
 
     def _samples(self) -> tuple[object, ...]:
         return self.group_names, self.batches, self.levels
