@@ -21,6 +21,7 @@ from stopgrad.networks.descriptions import input_of, states_normalisation
 from stopgrad.networks.encoders import Encoder, build_encoder
 from stopgrad.networks.heads import build_projector
 from stopgrad.networks.hub import HUB, locate
+from stopgrad.networks.regions import needs_outlines
 from stopgrad.networks.timm_names import arguments_of
 from stopgrad.networks.transformers_weights import as_timm
 from stopgrad.networks.weight_files import SUFFIXES, file_in, stored_weights
@@ -109,6 +110,8 @@ def read_into(encoder: Encoder, source: str, drop_registers: bool = False) -> St
     Raises:
         UsageError: if they cannot be read or do not fit.
     """
+    if encoder.takes_blocks:
+        raise needs_outlines(f"--weights {source}", "name other weights")
     if source == PRETRAINED:
         weights = timm_weights(encoder)
         return Start(source, weights, {}, *fill_checked("timm", encoder, weights), choose_bands=True)

@@ -2,11 +2,13 @@
 
 import shutil
 from pathlib import Path
+from unittest.mock import Mock
 
 import numpy as np
 import pytest
 import tifffile
 import torch
+from torch.nn.functional import normalize
 
 import stopgrad as sg
 from stopgrad._utils.block_sizes import GRID
@@ -16,6 +18,7 @@ from stopgrad.embedding.on_demand import FullVectors
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.blocks import _viewed
 from stopgrad.jobs.images import all_images
+from stopgrad.jobs.labelling.matches import example_at
 from stopgrad.networks import regions
 from stopgrad.runs.loading import load_run
 
@@ -176,9 +179,59 @@ def test_a_damaged_field_is_skipped(study):
     assert sorted(cache.unreadable) == list(range(12))
 
 
-def test_no_export_goes_without_the_outlines(study):
+def test_a_search_by_an_object_uses_its_own_vector(study):
+    embedded = sg.embed(study / "run", quiet=True)
+    units = normalize(torch.from_numpy(embedded.vectors - embedded.vectors.mean(0)))
+    found = sg.search(study / "run", embedded.ids[17], count=72, quiet=True).matches
+    cosines = {match["id"]: match["similarity"] for match in found}
+    assert [cosines[name] for name in embedded.ids] == pytest.approx((units @ units[17]).tolist(), abs=2e-3)
+
+
+def test_the_page_searches_by_the_own_vector_of_an_object_that_has_none_yet(study):
+    cache = cache_of(study, str(study / "fields"), str(study / "masks"))
+    work = Mock(**{"source.loaded": cache.loaded, "record.images.part": cache.part})
+    own = cache.of(cache.complete(np.array([17])))
+    torch.testing.assert_close(example_at(work, 17), own, atol=1e-3, rtol=1e-3)
+
+
+def test_probe_measures_the_vectors_of_embed(study, monkeypatch):
+    def probed(encoder, embedder, dataset, *_):
+        made.update(zip(dataset.test.ids, embedder.features([encoder], dataset.test)[0], strict=True))
+        return {}
+
+    made, embedded = {}, sg.embed(study / "run", quiet=True)
+    monkeypatch.setattr("stopgrad.jobs.probing.probe_with_copies", probed)
+    labels = write_rows("all.csv", [("id", "label"), *((name, true_class(name)) for name in embedded.ids)])
+    sg.probe(study / "run", labels=labels)
+    own = embedded.vectors[[embedded.ids.index(name) for name in made]]
+    np.testing.assert_allclose(torch.stack(list(made.values())), own, atol=1e-3, rtol=1e-3)
+
+
+WITHOUT_OUTLINES = {
+    "export": lambda run, _: sg.export(run, "torch", "exported"),
+    "load_encoder": lambda run, _: sg.load_encoder(run),
+    "its export": lambda run, _: sg.load_encoder(run / "exported"),
+    "picture": lambda run, pixels: sg.search(run, pixels, quiet=True),
+    "whole field": lambda run, _: sg.search(run, "f0.png", quiet=True),
+    "whole images": lambda run, _: sg.embed(run, objects="none", quiet=True),
+    "arrays": lambda run, pixels: sg.Adapter.load(run, quiet=True).transform([pixels]),
+    "compare": lambda run, _: sg.compare(run, quiet=True),
+    "weights": lambda run, _: sg.adapt(
+        run.parent / "fields", "new", objects=run.parent / "masks", weights=str(run)
+    ),
+}
+
+
+@pytest.mark.parametrize("name", WITHOUT_OUTLINES)
+def test_no_vector_is_made_without_the_outlines(study, name):
     with pytest.raises(UsageError, match="needs the outlines"):
-        sg.export(study / "run", "torch", "exported")
+        WITHOUT_OUTLINES[name](study / "run", field("f0"))
+
+
+def test_the_key_of_a_large_object_changes_with_its_block():
+    save("wide/f0.png", np.random.default_rng(0).integers(0, 256, (150, 331, 3), np.uint8))
+    boxes = write_rows("boxes.csv", [("file", "x", "y", "width", "height"), ("f0.png", 5, 5, 300, 30)])
+    assert len({found(boxes, "wide", window=side).images.store.content(0) for side in (240, 320)}) == 2
 
 
 @pytest.mark.parametrize(

@@ -18,7 +18,7 @@ from torch import Tensor
 from stopgrad._utils.progress import note, phase
 from stopgrad.data.decoding.decode import UnreadableImage
 from stopgrad.data.files.caches.file_checks import Ints
-from stopgrad.data.objects.blocks import blocks_of, objects_of
+from stopgrad.data.objects.blocks import blocks_of
 from stopgrad.data.parts import FilePart
 from stopgrad.data.sources import Part
 from stopgrad.embedding.compute import Round, Rounds
@@ -26,7 +26,7 @@ from stopgrad.embedding.keys import NO_CONTENT, NO_KEY, content_key, fingerprint
 from stopgrad.embedding.squares import Squares
 from stopgrad.embedding.vector_store import AGAIN, Records, VectorStore
 from stopgrad.errors import UsageError
-from stopgrad.evaluation.blocks import for_blocks
+from stopgrad.evaluation.blocks import check_objects
 from stopgrad.evaluation.shares import Shares
 from stopgrad.evaluation.vector_files import Floats
 from stopgrad.runs.loading import Layer, LoadedRun
@@ -65,6 +65,8 @@ class VectorCache:
         self, loaded: LoadedRun, part: Part, store: VectorStore, options: Options = USUAL,
         fabric: "Fabric | None" = None,
     ) -> None:  # fmt: skip
+        if loaded.takes_blocks:
+            check_objects(part)
         self.loaded, self.part, self.store, self.options = loaded, part, store, options
         self.unreadable: dict[int, str] = {}
         self.computed = np.zeros(len(part), bool)
@@ -126,9 +128,7 @@ class VectorCache:
     @cached_property
     def _blocks(self) -> Ints | None:
         """The `blocks_of` the objects, if the encoder takes blocks."""
-        if isinstance(part := self.part, FilePart) and objects_of(part):  # only then is the encoder built
-            return blocks_of(part) if for_blocks(self.loaded.encoder, part) else None
-        return None
+        return blocks_of(self.part) if self.loaded.takes_blocks and isinstance(self.part, FilePart) else None
 
     def complete(self, rows: Ints, title: str = "Embedding") -> Ints:
         """Do `compute` with a progress bar, and return the ``rows`` that have a vector.

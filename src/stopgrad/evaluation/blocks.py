@@ -5,6 +5,7 @@ Shapes: N objects, V versions of each, C channels, S side of a block, G side of 
 
 from collections.abc import Sequence
 from functools import partial
+from typing import cast
 
 import torch
 from torch import Tensor, nn
@@ -16,28 +17,33 @@ from stopgrad.data.objects.blocks import blocks_of, grouped, objects_of, read_bl
 from stopgrad.data.parts import FilePart
 from stopgrad.data.sources import Part
 from stopgrad.data.views import Views, scaled
-from stopgrad.errors import UsageError
 from stopgrad.evaluation.forward import Forward
 from stopgrad.networks.adapted import Adapted, Joined
 from stopgrad.networks.encoders import Encoder
+from stopgrad.networks.regions import needs_outlines
 
 View = tuple[Views, int, int]
 """Views, their seed and their number."""
 
 
 def for_blocks(network: nn.Module, part: Part) -> Adapted | None:
-    """Return the body of an encoder for crowded fields, if the part has objects for it."""
-    body = network.body if isinstance(network, Encoder) else None
-    return body if isinstance(body, Adapted) and body.sources.block_size and objects_of(part) else None
+    """Return the body of an encoder for crowded fields; `UsageError` if the part has no objects for it."""
+    if not isinstance(network, Encoder) or not network.takes_blocks:
+        return None
+    check_objects(part)
+    return cast(Adapted, network.body)
 
 
-def refuse_blocks(encoder: Encoder, command: str) -> None:
-    """Raise `UsageError` for an encoder of crowded fields, which other programs could only give windows."""
-    if isinstance(encoder.body, Adapted) and encoder.body.sources.block_size:
-        raise UsageError(
-            f"{command}: this encoder needs the outlines of the objects, which an export would lack; "
-            "use the run of stopgrad finetune, or adapt again with --set layers=rings"
-        )
+def check_objects(part: Part) -> None:
+    """Raise `needs_outlines` unless a part consists of objects."""
+    if objects_of(part) is None:
+        raise needs_outlines("images without --objects", "give a folder with its masks, boxes or points")
+
+
+def refuse_blocks(encoder: Encoder, asked: str, advice: str = "use the run of stopgrad finetune") -> None:
+    """Raise `needs_outlines` for an encoder of crowded fields."""
+    if encoder.takes_blocks:
+        raise needs_outlines(asked, advice)
 
 
 def of_block(forward: Forward, network: Adapted | Joined, pixels: Tensor, masks: Tensor) -> Tensor:

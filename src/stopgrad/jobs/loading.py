@@ -6,6 +6,7 @@ from torch import nn
 
 from stopgrad._utils.paths import local_input
 from stopgrad.errors import UsageError
+from stopgrad.evaluation.blocks import refuse_blocks
 from stopgrad.exports import PretrainedEncoder, read_encoder
 from stopgrad.exports.encoder import transform_for
 from stopgrad.jobs.inputs import job
@@ -15,6 +16,8 @@ from stopgrad.runs.loading import load_run, tell_if_outdone
 from stopgrad.stored.exports import export_files
 from stopgrad.stored.private_paths import without_paths
 from stopgrad.stored.run import RunFolder
+
+_FOR_FIELDS = "get its vectors from sg.embed"
 
 
 @job()
@@ -27,7 +30,7 @@ def load_encoder(path: str | Path, *, model: nn.Module | None = None) -> Pretrai
         model: if `pretrain` was given your own module, one with the same layers. A copy gets the weights.
 
     Raises:
-        UsageError: if ``path`` holds no encoder, or a damaged one.
+        UsageError: if ``path`` holds no encoder, a damaged one, or one that needs the outlines of objects.
 
     Examples:
         >>> encoder = sg.load_encoder("runs/first")  # doctest: +SKIP
@@ -38,6 +41,7 @@ def load_encoder(path: str | Path, *, model: nn.Module | None = None) -> Pretrai
     if path.is_file() or (path.is_dir() and any(file.is_file() for file in export_files(path))):
         read = read_encoder(path, module)
         refuse_unused(module, read.settings.name, path)
+        refuse_blocks(read, "load_encoder", _FOR_FIELDS)
         return read
     RunFolder(path).check_finished()
     if not RunFolder(path).config.is_file():
@@ -47,6 +51,7 @@ def load_encoder(path: str | Path, *, model: nn.Module | None = None) -> Pretrai
     loaded = load_run(path, "cpu", module=module, any_inputs=True)
     tell_if_outdone(loaded, path)
     encoder, facts = loaded.encoder, loaded.facts
+    refuse_blocks(encoder, "load_encoder", _FOR_FIELDS)
     # the result may be pickled and shared
     encoder.settings = encoder.settings.but(weights=without_paths(encoder.settings.weights))
     set_precision(encoder, None)

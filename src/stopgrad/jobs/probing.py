@@ -81,7 +81,7 @@ def probe(
     with listed_once():
         settings = inputs.settings
         loaded.whereabouts.check_table(settings)
-        dataset = _labelled(settings, loaded.settings.evaluation)
+        dataset = _labelled(settings, loaded.settings.evaluation, in_memory=not loaded.takes_blocks)
     unseen = without_seen(loaded, settings, dataset)
     stored = Run(loaded.folder.path)
     matrix = None if stored.label_matrix is None else torch.from_numpy(stored.label_matrix)
@@ -115,9 +115,9 @@ def _of_checkpoint(path: str | Path, model: str, data: Data, size: int | None, d
     return Accuracies(about | figures, skipped=[asdict(file) for file in dataset.skipped])
 
 
-def _labelled(settings: DataSettings, evaluation: EvaluationSettings) -> Dataset:
-    """Load the images; `UsageError` if they have no labels."""
-    dataset = load_dataset(settings).with_labelled(evaluation.labelled)
+def _labelled(settings: DataSettings, evaluation: EvaluationSettings, in_memory: bool = True) -> Dataset:
+    """Load the images; `UsageError` if they have no labels. ``in_memory``, objects are only their windows."""
+    dataset = load_dataset(settings, in_memory=in_memory).with_labelled(evaluation.labelled)
     if dataset.probe.labels is None or dataset.test.labels is None:
         read = what_was_read(dataset)
         why = f" ({'; '.join(read['notes'])})" if read and read["notes"] else ""

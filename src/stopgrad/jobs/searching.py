@@ -19,7 +19,7 @@ from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.pictures import pixels_of
 from stopgrad.data.thumbnails import SMALL, small_jpegs, thumbnail
 from stopgrad.data.tiles.grid import is_region
-from stopgrad.embedding.single import vector_of
+from stopgrad.embedding.single import vector_of, vector_of_object
 from stopgrad.errors import UsageError
 from stopgrad.jobs.channels import bands_like
 from stopgrad.jobs.images import EmbeddedImages, ImageSource
@@ -93,7 +93,8 @@ def search(
         compared by their full vectors.
 
     Raises:
-        UsageError: if the run, the picture or the folder cannot be read.
+        UsageError: if the run, the picture or the folder cannot be read, or if a run for crowded fields gets
+            a picture in place of an object's id.
 
     Examples:
         >>> found = sg.search("runs/first", "photos/cats/0.jpg", count=5)  # doctest: +SKIP
@@ -116,7 +117,7 @@ def search(
             )
         )
         pictures = [_pixels(source, one) for one in examples]
-        query = torch.stack([vector_of(source.loaded, pixels) for pixels in pictures])
+        query = torch.stack([_vector(source, *one) for one in zip(names, pictures, strict=True)])
         inference = inference_for(source)
         embedded, nearest = inference.search(pictures, query, count)
         found = _named(embedded, nearest)
@@ -127,6 +128,13 @@ def search(
     result = Matches({**about, "matches": found}, columns)
     result._jpegs = (*(thumbnail(pixels, SMALL, "JPEG") for pixels in pictures), *jpegs)
     return result
+
+
+def _vector(source: ImageSource, name: str, pixels: Tensor) -> Tensor:
+    """Return the vector to search by. That of an object in a crowded field needs more than its window."""
+    if source.loaded.takes_blocks and (name := Path(name).as_posix()) in (ids := source.images.part.ids):
+        return vector_of_object(source.loaded, source.images.part, ids.index(name))
+    return vector_of(source.loaded, pixels)
 
 
 def _pixels(source: ImageSource, image: Picture) -> Tensor:

@@ -153,9 +153,7 @@ class Browsing:
                 queries.append(matches.example_in(pool, row))
                 continue
             with reading(name), DEVICE.for_request():
-                queries.append(
-                    matches.example_from(work, torch.from_numpy(work.record.images.part.decode(row)))
-                )
+                queries.append(matches.example_at(work, row))
         queries += map(torch.tensor, examples.uploads)
         found = matches.similar_to(pool, queries, examples.start, GRID)
         return {"images": _offered(work, _with_cosines(found)), "total": len(pool.rows)}

@@ -130,6 +130,11 @@ class Encoder(nn.Module):
         return self
 
     @property
+    def takes_blocks(self) -> bool:
+        """Whether it is an encoder for crowded fields, which needs the outlines of objects."""
+        return isinstance(self.body, Adapted) and bool(self.body.sources.block_size)
+
+    @property
     def added_layer(self) -> nn.Linear | None:
         """The linear layer after the first stages of a ResNet, if there is one. Published weights lack it."""
         return cast(nn.Linear, self.body.fc) if stages.has_linear(self.settings.name) else None

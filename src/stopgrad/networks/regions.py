@@ -10,6 +10,7 @@ from torch import Tensor
 from torch.nn.functional import interpolate
 
 from stopgrad._utils.block_sizes import BLOCK, GRID, POINT
+from stopgrad.errors import UsageError
 
 BELLS = (1 / 16, 5 / 32)
 """The deviations of the bells, as shares of a block's side."""
@@ -54,6 +55,17 @@ def shapes(masks: Tensor) -> Tensor:
     apart = (((yy - xx) / 2) ** 2 + xy**2).sqrt()
     long, short = (((yy + xx) / 2 + sign * apart + 1 / (12 * GRID**2)).log() for sign in (1, -1))
     return torch.stack([masks.sum((1, 2)).log(), long, short, long - short], 1)
+
+
+def needs_outlines(asked: str, advice: str) -> UsageError:
+    """Return the error for an encoder of crowded fields that would get plain images.
+
+    The vector that it gives an object's window has little in common with that of the object.
+    """
+    return UsageError(
+        f"{asked}: this encoder needs the outlines of objects in their fields; {advice}, "
+        "or adapt again with --set layers=rings"
+    )
 
 
 def as_blocks(windows: Tensor, size: int) -> tuple[Tensor, Tensor]:

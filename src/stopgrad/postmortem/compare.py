@@ -41,6 +41,7 @@ from stopgrad.data.views import preset
 from stopgrad.diagnostics.diagnosis import COMPARABLE
 from stopgrad.diagnostics.unlabelled import RELIABILITY, quality_by_image
 from stopgrad.errors import UsageError
+from stopgrad.evaluation.blocks import refuse_blocks
 from stopgrad.evaluation.intervals import interval_of_mean
 from stopgrad.evaluation.measures import materialise, view_quality
 from stopgrad.networks._given import MODULE, template_of, unused_model
@@ -307,6 +308,7 @@ def _of_runs(
         for path in paths:
             loaded = load_run(path, device, "auto", module=module if _needs_module(path) else None)
             encoder, embedder = loaded.encoder, loaded.embedder
+            refuse_blocks(encoder, str(path), "measure it with labels by stopgrad probe")
             seen, partition = images(loaded.reading, embedder.resize.fit)
             check_size(source.name, len(seen), encoder.width)
             quality = view_quality(encoder, embedder, seen, preset(VIEWS, embedder.size))

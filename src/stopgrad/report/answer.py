@@ -419,7 +419,7 @@ def _using(run: Run, folder: str) -> Iterator[Step]:
     out = quote_path(folder, "vectors.npz")
     command = f"stopgrad embed {quote(folder)}{_images(run)} --out {out}"
     yield Step("Get the vectors of your images.", command)
-    if not finite(run.summary.get("knn")):
+    if not finite(run.summary.get("knn")) and not _part(run.settings, "data").get("objects"):
         command = f"stopgrad probe {quote(folder)} --data LABELLED"
         yield Step(
             "Measure its accuracy. LABELLED is a folder that contains one folder of images for each class.",

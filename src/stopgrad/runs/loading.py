@@ -95,6 +95,11 @@ class LoadedRun:
         return isinstance(self.settings, RunSettings) and self.settings.self_training is not None
 
     @property
+    def takes_blocks(self) -> bool:
+        """`Encoder.takes_blocks`, without building the encoder."""
+        return isinstance(self.settings, AdaptSettings) and self.settings.layers == "fields"
+
+    @property
     def usual_precision(self) -> str:
         """The precision of the vectors that the run saves. "auto" depends on the machine."""
         return self.settings.precision if isinstance(self.settings, AdaptSettings) else "fp32"

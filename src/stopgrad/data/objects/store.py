@@ -176,7 +176,7 @@ class Objects(Tiles):
         return self._identities[scene, by_content]
 
     def _described(self, row: int) -> bytes:
-        numbers = *self.places[row].tolist(), self.side_of(row), self.size
+        numbers = *self.places[row].tolist(), self.sizes[self.scene[row]], self.size
         return b" object %d %d %d %d %d in %d at %d " % numbers + self._runs[row]
 
     def location(self, row: int) -> tuple[str, int]:

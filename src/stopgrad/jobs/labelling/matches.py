@@ -9,7 +9,7 @@ from torch import Tensor
 from stopgrad.classifiers.labels import CHOSEN, Labels
 from stopgrad.classifiers.neighbours import unit
 from stopgrad.classifiers.retrieval import more_of
-from stopgrad.embedding.single import cheap_vector_of, vector_of
+from stopgrad.embedding.single import cheap_vector_of, vector_of, vector_of_object
 from stopgrad.jobs.labelling._pool import Pool
 from stopgrad.jobs.labelling.labelling import Labelling
 
@@ -19,6 +19,14 @@ def example_from(work: Labelling, pixels: Tensor) -> Tensor:
     loaded, cheap = work.source.loaded, work.supply.cheap
     full = vector_of(loaded, pixels)
     return full[None] if cheap is None else torch.stack([full, cheap_vector_of(loaded, cheap.head, pixels)])
+
+
+def example_at(work: Labelling, row: int) -> Tensor:
+    """Do `example_from` for an image of the folder that is not in the pool."""
+    loaded, part = work.source.loaded, work.record.images.part
+    if loaded.takes_blocks:
+        return vector_of_object(loaded, part, row)[None]
+    return example_from(work, torch.from_numpy(part.decode(row)))
 
 
 def example_in(pool: Pool, row: int) -> Tensor:
