@@ -3,6 +3,7 @@ import math
 import numpy as np
 import pytest
 import torch
+from scipy.integrate import ODEintWarning
 
 from stopgrad.theory import solver
 from stopgrad.theory.modes import Modes
@@ -130,6 +131,8 @@ def test_what_cannot_be_solved_says_so():
 
     with pytest.raises(ArithmeticError, match="near t = 1"):
         solver.solve(explode, (column(1.0),), (column(0.0),), column(2.0))
+    with pytest.raises(ArithmeticError, match="not reached the end"), pytest.warns(ODEintWarning):
+        solver.solve_stiff(explode, (column(1.0),), (column(0.0),), column(2.0), rtol=1e-5, atol=1e-9)
 
 
 @pytest.mark.slow

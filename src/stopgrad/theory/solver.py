@@ -171,6 +171,9 @@ def solve_stiff(
 
     An explicit method needs short steps as long as any rate is high, even where the solution rests. LSODA
     changes to an implicit one there. All problems share its steps, in time as a share of their ``t_end``.
+
+    Raises:
+        ArithmeticError: if a problem cannot be solved.
     """
     end, given, unknowns = t_end.cpu().numpy(), [value.cpu().numpy() for value in parameters], len(y0)
 
@@ -179,7 +182,11 @@ def solve_stiff(
         return (end * np.array(rates(share * end, y.reshape(-1, unknowns).T, given, np))).T.ravel()
 
     start, band = torch.stack(y0, dim=1).cpu().numpy().ravel(), unknowns - 1
-    found = odeint(slopes, start, (0, 1), ml=band, mu=band, rtol=rtol, atol=atol, mxstep=MAX_STEPS)[-1]
+    (_, found), told = odeint(
+        slopes, start, (0, 1), ml=band, mu=band, rtol=rtol, atol=atol, mxstep=MAX_STEPS, full_output=True
+    )
+    if told["message"] != "Integration successful." or not np.isfinite(found).all():  # odeint only warns
+        raise ArithmeticError("the solver for stiff problems has not reached the end")
     return Solution(t_end, torch.from_numpy(found).to(t_end).view(-1, unknowns).unbind(1), None)
 
 
