@@ -167,6 +167,12 @@ def test_no_garbled_class_passes(code_page, rows, old_run, table):
             assert found in ([text] if code_page == "cp1252" and word in WESTERN else [text, "refused"]), word
 
 
+@pytest.mark.parametrize("encoding", ["utf-16-le", "utf-16-be"])
+@pytest.mark.parametrize("text", ["файл,класс\n1.jpg,кот\n", "文件,类别\r\n1.jpg,猫\r\n2.jpg,狗"])
+def test_utf_16_without_a_mark_may_begin_in_any_alphabet(encoding, text, table):
+    assert read_text(table(text.encode(encoding)))[0] == text
+
+
 def test_a_letter_at_the_end_of_a_long_table_counts_and_mixed_encodings_are_refused(table):
     text = "id,label\n" + "a.png,x\n" * 30_000 + "b.png,Grün\n"
     assert read_text(table(text))[0] == read_text(table(text.encode("cp1252")), True)[0] == text

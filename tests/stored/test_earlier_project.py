@@ -81,12 +81,12 @@ def test_a_table_gives_its_labels_and_stays_as_it_is(name, data):
     assert table.read_bytes() == before
 
 
-@pytest.mark.parametrize("name", ["page", "grouped"])
-def test_a_table_in_cp1252_gives_its_labels(name):
+@pytest.mark.parametrize(("name", "data"), [("page", None), ("grouped", None), ("added", "shifted")])
+def test_a_table_in_cp1252_gives_its_labels(name, data):
     table = Path(f"{name}-labels.csv")
     table.write_bytes(table.read_text(encoding="utf-8-sig").encode("cp1252"))
     assert not table.read_bytes().isascii()
-    sg.classify("run", "now.csv", labels=table, quiet=True)
+    sg.classify("run", "now.csv", data, labels=table, quiet=True)
     assert_same_table("now.csv", f"{name}.csv", {"id", "label", "group", "class"})
 
 

@@ -15,7 +15,7 @@ def decode(content: bytes) -> str:
         UsageError: if it is no text, or not Unicode.
     """
     try:
-        return content.decode(json.detect_encoding(content))
+        return content.decode(_encoding_of(content))
     except UnicodeDecodeError as error:
         if b"\0" in content:
             raise UsageError("not text; save it as UTF-8 (in Excel: CSV UTF-8)") from None
@@ -24,3 +24,12 @@ def decode(content: bytes) -> str:
             f"line {line}: its encoding is not UTF-8, and the file does not say which letters it means; "
             "save it as UTF-8 (in Excel: CSV UTF-8)"
         ) from None
+
+
+def _encoding_of(content: bytes) -> str:
+    """Tell the kind of Unicode by the first letters, or by the ends of the lines if those are not Latin."""
+    if (encoding := json.detect_encoding(content)) == "utf-8" and b"\0" in (bare := content.rstrip(b"\0")):
+        for wide in ("utf-16-le", "utf-16-be"):
+            if 2 * content[: len(bare) + 1].decode(wide, "ignore").count("\n") > bare.count(b"\n"):
+                return wide
+    return encoding

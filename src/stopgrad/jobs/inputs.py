@@ -185,7 +185,8 @@ def data_settings(loaded: LoadedRun, data: Data) -> DataSettings:
     _check_shape(loaded, changes)
     asked = own = loaded.settings.data
     if place := {key: changes.pop(key) for key in ("name", "dir", "opened") if key in changes}:
-        asked = with_changes(DataSettings(name=own.name, workers=own.workers), place).read_as(loaded.reading)
+        plain = DataSettings(name=own.name, workers=own.workers, guess_code_page=own.guess_code_page)
+        asked = with_changes(plain, place).read_as(loaded.reading)
     if not place.keys() & {"name", "dir"}:
         loaded.whereabouts.check_images()
     settings = run_data(loaded.folder, own, asked, changes)
