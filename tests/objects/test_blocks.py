@@ -74,6 +74,8 @@ def test_each_object_lies_whole_in_its_block():
     assert (boxes[:, 2:] <= squares[:, :2] + squares[:, 2:]).all()
     assert sorted(set(squares[:, 2])) == [64, 200]
     assert blocks_of(part).max() + 1 == len(np.unique(squares, axis=0)) == 7 * 3 + 2
+    beyond = write_rows("one.csv", [("file", "x", "y", "width", "height"), ("f0.png", 0, 0, 70, 5)])
+    assert squares_of(found(beyond, "wide", window=24).images.store, np.array([0])).tolist() == [[0, -32, 70]]
 
 
 def test_objects_are_drawn_with_some_of_their_neighbours():
@@ -137,6 +139,22 @@ def test_a_vector_depends_on_its_own_outline_and_on_no_other(study):
     save("smaller/f7.png", disc(*CENTRES[5], 5).astype(np.uint8))
     every, (alone,), (smaller,) = (vectors_of(study, "later", name) for name in ("all", "one", "smaller"))
     assert (every[5] - alone).norm() < 1e-4 * alone.norm() < 0.01 * (smaller - alone).norm()
+
+
+def test_only_an_object_with_another_outline_gets_another_vector(study):
+    def with_hole(x):
+        values = mask()
+        values[CENTRES[5][1], CENTRES[5][0] + x] = 0  # the box and the area stay the same
+        save(f"{x}/f7.png", values)
+        return all_images(loaded, {"name": "later", "objects": str(x)})[1].part
+
+    save("later/f7.png", field("f7"))
+    loaded, rows = load_run(study / "run", "cpu"), np.arange(12)
+    FullVectors(loaded, with_hole(0), into=[Path("kept")]).complete(rows)
+    cache = FullVectors(loaded, with_hole(3), into=[Path("kept")])
+    vectors = cache.of(cache.complete(rows))
+    assert np.flatnonzero(cache.computed).tolist() == [5]
+    torch.testing.assert_close(vectors, vectors_of(study, "later", "3"), atol=1e-4, rtol=1e-4)
 
 
 def test_kept_vectors_are_those_of_later_passes(study):
