@@ -1,5 +1,6 @@
 """One pass for the many objects of a crowded field."""
 
+import os
 import shutil
 from pathlib import Path
 from unittest.mock import Mock
@@ -151,6 +152,7 @@ def test_only_an_object_with_another_outline_gets_another_vector(study):
     save("later/f7.png", field("f7"))
     loaded, rows = load_run(study / "run", "cpu"), np.arange(12)
     FullVectors(loaded, with_hole(0), into=[Path("kept")]).complete(rows)
+    os.utime("later/f7.png", (1, 1))  # the other objects are then recognised by the content
     cache = FullVectors(loaded, with_hole(3), into=[Path("kept")])
     vectors = cache.of(cache.complete(rows))
     assert np.flatnonzero(cache.computed).tolist() == [5]

@@ -40,7 +40,9 @@ def check_objects(part: Part) -> None:
         raise needs_outlines("images without --objects", "give a folder with its masks, boxes or points")
 
 
-def refuse_blocks(encoder: Encoder, asked: str, advice: str = "use the run of stopgrad finetune") -> None:
+def refuse_blocks(
+    encoder: Encoder, asked: str, advice: str = "use the small network of stopgrad finetune"
+) -> None:
     """Raise `needs_outlines` for an encoder of crowded fields."""
     if encoder.takes_blocks:
         raise needs_outlines(asked, advice)
