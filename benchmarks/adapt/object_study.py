@@ -93,7 +93,7 @@ def linked(file: Path, link: Path) -> None:
 def page(work: Path, objects: str) -> Iterator[Client]:
     """Run the first command until the block ends."""
     flags = ["--objects", objects, "--labels", "labels.csv", "--out", "run", "--no-browser", "--port", "0"]
-    with (log := work / "label.log").open("w") as file:
+    with (log := work / "label.log").open("w", encoding="utf-8") as file:
         server = subprocess.Popen([*STOPGRAD, "label", "fields", *flags], cwd=work, stdout=file, stderr=file)
     try:
         while not (address := re.search(r"http://[\w.]+:\d+", said := log.read_text("utf-8"))):
@@ -176,7 +176,7 @@ def main() -> None:
         label_and_check(client, fields, given.goal, rare)
     flags = ["--out", "classes.csv", "--counts", "classes-shares.csv", "--report", "classes.html", "--quiet"]
     flags += ["--sum", f"infected={','.join(rare)}"] if rare else []
-    said = subprocess.check_output([*STOPGRAD, "classify", "run", *flags], cwd=given.work, text=True)
+    said = subprocess.check_output([*STOPGRAD, "classify", "run", *flags], cwd=given.work, encoding="utf-8")
     table = harness.markdown([["", given.set], *compared(given.work, fields, rare)])
     said = said.replace(f"{given.work.resolve()}/", "")
     print(text := f"{harness.machine('torch')}\n\n{table}\n\n```text\n{said}```\n")

@@ -101,7 +101,7 @@ def _counts(way: str, parts: dict[str, dict[str, int]]) -> list[str]:
         ways = {"batch": "batches", "group": "groups", "scene": "scenes", "subfolder": "subfolders"}.get(
             way, f"samples by {way}"
         )
-        return [f"--counts FILE writes the classes of each of {len(parts):,} {ways} to a table", ""]
+        return [f"the classes in {len(parts):,} {ways} fit only into the table of --counts FILE", ""]
     columns = [[name, *(f"{sizes[name]:,}" for sizes in parts.values())] for name in classes]
     return [*_aligned([[way, *(part or "(none)" for part in parts)], *columns]), ""]
 
@@ -156,7 +156,9 @@ def _facts(result: dict[str, Any]) -> dict[str, str]:
             f"only {in_percent(apart['value'])} %{ends}, with the labels of each tested image's "
             f"{apart['by']} held out; label some images of each new {apart['by']}"
         )
-    if crossed := result["cross_validated"]:
+    if (crossed := result["cross_validated"]) and crossed["cell"] == "?":
+        facts["cross-validated"] = f"too uncertain to tell from these {crossed['images']:,} labelled images"
+    elif crossed:
         facts["cross-validated"] = (
             f"{crossed['text']} of {crossed['images']:,} labelled images {_baseline(crossed)}; "
             "other images fare alike only if these were picked at random"
