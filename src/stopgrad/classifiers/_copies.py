@@ -16,6 +16,8 @@ ROUNDING = 1e-3
 """Largest distance between the vectors of copies, as a share of the usual distance from the centre."""
 DIRECTIONS = 6
 """Width of the random projection in which copies are sought. A tree is fast only in few dimensions."""
+AT_ONCE = 16_384
+"""Number of vectors that are projected at a time, since that takes a copy in double precision."""
 
 
 def one_of_each(vectors: Tensor, labelled: Mask, *preferred: Mask, truth: NDArray[Any]) -> Mask:
@@ -51,11 +53,12 @@ def merged(vectors: Tensor, targets: Tensor) -> tuple[Tensor, Tensor, Tensor]:
     return firsts, sums / counts[:, None], image
 
 
-def image_numbers(vectors: Tensor) -> Ints:
-    """Number the vectors (N, D) from 0, with the same number for copies."""
+def image_numbers(vectors: Tensor, among: Mask | None = None) -> Ints:
+    """Number the vectors (N, D), or those ``among`` (N,) some, from 0, with the same number for copies."""
     projection = np.random.default_rng(0).normal(size=(vectors.shape[1], DIRECTIONS))
+    points = np.concatenate([some.numpy() @ projection for some in vectors.split(AT_ONCE)])
     # equal points are joined first, since many blank images would make too many pairs
-    points, point_of = np.unique(vectors.numpy() @ projection, axis=0, return_inverse=True)
+    points, point_of = np.unique(points if among is None else points[among], axis=0, return_inverse=True)
     if vectors.shape[1] < DIRECTIONS:  # so narrow that different images come close by chance
         return point_of
     usual = np.median(np.linalg.norm(points - np.median(points, axis=0), axis=1))

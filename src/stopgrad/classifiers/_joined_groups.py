@@ -39,7 +39,7 @@ def joined_groups(
     compared = np.isin(group_of, group_of[labelled])
     if usable is not None:
         compared &= usable | labelled
-    images = image_numbers(vectors[compared])
+    images = image_numbers(vectors, compared)
     if np.bincount(images).max() == 1:  # there is no copy
         return groups
     members = np.stack([group_of[compared], images])

@@ -22,9 +22,10 @@ def lines_of(result: dict[str, Any], with_shares: bool = False) -> list[str]:
         lines += _found(found)
     printed = list[object]()
     for way, parts in result["counts"].items():
-        if (way != "subfolder" or "batch" not in result["counts"]) and parts not in printed:
+        rows = sorted(list(sizes.values()) for sizes in parts.values())  # the same samples may have two names
+        if (way != "subfolder" or "batch" not in result["counts"]) and rows not in printed:
             lines += _counts(way, parts)
-            printed.append(parts)
+            printed.append(rows)
     if with_shares and result["shares"]:
         lines += _shares(result["shares"], result["without"], result["noun"])
     for way, comparison in result["comparisons"].items():

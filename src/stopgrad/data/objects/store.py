@@ -155,9 +155,12 @@ class Objects(Tiles):
 
     def outlines(self, rows: Ints) -> Outlines:
         """Return some objects of one scene."""
-        runs, names = list(map(self.runs_of, rows.tolist())), [self.own_ids[row] for row in rows.tolist()]
-        counts = np.fromiter(map(len, runs), np.int64)
-        return Outlines(np.array(names, str), self.boxes(rows), counts, np.concatenate(runs))
+        names, runs = np.array([self.own_ids[row] for row in rows.tolist()], str), bytearray()
+        counts = np.empty(len(rows), np.int64)
+        for at, own in enumerate(map(self.runs_of, rows.tolist())):  # a list of them would be much larger
+            counts[at] = len(own)
+            runs += own.tobytes()
+        return Outlines(names, self.boxes(rows), counts, np.frombuffer(runs, np.uint16).reshape(-1, 3))
 
     def stamp(self, row: int) -> bytes:
         """Return bytes that change with the scene's file, the outline and the window."""

@@ -1,7 +1,6 @@
 """Label images, in which each object has a number of its own and 0 is the background."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from functools import partial
 from pathlib import Path
 
 import numpy as np
@@ -112,18 +111,19 @@ def write(
     kind, (height, width) = np.uint8 if len(colours) < 256 else np.uint16, sides
     palette = np.zeros((3, np.iinfo(kind).max + 1), np.uint16)
     palette[:, 1 : 1 + len(colours)] = 257 * np.array([[*bytes.fromhex(one[1:])] for one in colours]).T
-    runs = outlines.runs + np.repeat(outlines.boxes[:, [1, 0, 0]].astype(np.int32), outlines.counts, 0)
-    order = np.argsort(runs[:, 0], kind="stable")
-    tiles = partial(_tiles, runs[order], np.repeat(np.array(values, kind), outlines.counts)[order])
     library("tifffile").imwrite(
-        path, tiles(height, width), shape=(height, width), dtype=kind, tile=(_TILE, _TILE),
-        compression="zlib", photometric="palette", colormap=palette, software=SOFTWARE, metadata=None,
+        path, _tiles(outlines, np.array(values, kind), height, width), shape=(height, width), dtype=kind,
+        tile=(_TILE, _TILE), compression="zlib", photometric="palette", colormap=palette, software=SOFTWARE,
+        metadata=None,
     )  # fmt: skip
 
 
-def _tiles(runs: Values, values: Values, height: int, width: int) -> Iterator[Values]:
+def _tiles(outlines: Outlines, values: Values, height: int, width: int) -> Iterator[Values]:
     for top in range(0, height, _TILE):
-        own = slice(*runs[:, 0].searchsorted([top, top + _TILE]))
-        strip, (rows, starts, ends) = np.zeros(_TILE * width, values.dtype), runs[own].astype(np.int64).T
-        strip[spans((rows - top) * width + starts, ends - starts)] = np.repeat(values[own], ends - starts)
+        near = np.flatnonzero((outlines.boxes[:, 1] < top + _TILE) & (outlines.boxes[:, 3] > top))
+        some, strip = outlines.take(near), np.zeros(_TILE * width, values.dtype)
+        runs = some.runs + np.repeat(some.boxes[:, [1, 0, 0]] - (top, 0, 0), some.counts, 0)
+        own = (runs[:, 0] >= 0) & (runs[:, 0] < _TILE)
+        (rows, starts, ends), of_runs = runs[own].T, np.repeat(values[near], some.counts)[own]
+        strip[spans(rows * width + starts, ends - starts)] = np.repeat(of_runs, ends - starts)
         yield from (strip.reshape(_TILE, width)[:, left : left + _TILE] for left in range(0, width, _TILE))
