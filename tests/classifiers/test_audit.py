@@ -224,6 +224,18 @@ def test_few_added_images_are_checked_and_many_get_a_new_audit(added, number):
     assert work.labels.known.sum() - labels.known.sum() < (60 if added == 40 else 1000)
 
 
+def test_an_image_that_is_already_skipped_counts_as_one_error_and_is_not_drawn():
+    truth, none = np.arange(2000) % 3, np.full(2000, -1)
+    labels = answered(Labels(CLASSES, none, np.full(2000, "", "U9")), np.arange(30), truth)
+    labels, random = answered(labels, np.arange(30, 130), none, SKIPPED), np.random.default_rng(0)
+    audit = FixedTable.begin(labels, truth).draw(labels, 200, random)
+    later = np.setdiff1d(np.arange(130, 2000), audit.drawn)[:50]
+    labels = answered(answered(labels, audit.drawn, truth), later, none, SKIPPED)
+    audit = audit.draw(labels, 400, random)
+    assert not np.isin(audit.drawn, [*range(130), *later]).any()
+    assert 150 < audit.most_errors(answered(labels, audit.drawn, truth)) < 165
+
+
 def test_skipped_images_that_make_the_goal_impossible_end_the_work():
     _, labels, predicted = folder(100, 0)
     labels = answered(labels, np.arange(6, 100), np.full(100, -1), SKIPPED)

@@ -35,6 +35,8 @@ KEPT = 0.9
 """Share of the labels at the start of an audit that must still hold."""
 EVERY = np.iinfo(np.int64).max
 """The turns of an image that can still be drawn."""
+UNSURE = -1
+"""The turns of an image that was skipped before the first draw. Those with 0 had a label then."""
 
 
 class AuditSample(NamedTuple):
@@ -79,7 +81,7 @@ class FixedTable:
     Attributes:
         classes: their names.
         index: (N,), into ``classes``; -1 for an image that came later.
-        turns: (N,), the number of draws that each image took part in, or `EVERY`.
+        turns: (N,), the number of draws that each image took part in, or `EVERY`, or `UNSURE`.
         drawn: (D,), rows in the order of their draw; -1 for an image that is gone.
         pool: (D,), the number of images that each was drawn from.
         number: how many audits of these labels came before.
@@ -97,7 +99,7 @@ class FixedTable:
         """Fix the ``predicted`` classes (N,) of the images without a label."""
         index, none = np.where(labels.known, labels.index, predicted), np.empty(0, np.int64)
         number = 0 if before is None else before.number + bool(len(before.drawn))
-        return cls(labels.classes, index, np.where(labels.known, 0, EVERY), none, none, number)
+        return cls(labels.classes, index, _closed(np.full(len(index), EVERY), labels, 0), none, none, number)
 
     @property
     def risk(self) -> float:
@@ -153,8 +155,7 @@ class FixedTable:
 
     def draw(self, labels: Labels, count: int, random: np.random.Generator) -> "FixedTable":
         """Return the audit with ``count`` more draws, or as many as are left."""
-        turns, done = self.turns.copy(), len(self.drawn)
-        turns[labels.known & (turns == EVERY)] = done
+        turns = _closed(self.turns, labels, done := len(self.drawn))
         pool = np.flatnonzero(turns == EVERY)
         rows = random.choice(pool, min(count, len(pool)), replace=False)
         turns[rows] = done + 1 + np.arange(len(rows))
@@ -190,6 +191,15 @@ class FixedTable:
         """Return the upper bound for the number of wrong classes in the `delivered` table."""
         draws = self.draws(labels, predicted, wanted)
         return draws.most_errors(self.risk) + int((~labels.known & ~draws.covered).sum())
+
+
+def _closed(turns: Ints, labels: Labels, done: int) -> Ints:
+    """Return the turns (N,) if no image with an answer takes part after ``done`` draws.
+
+    A skipped one counts as an error in any case. As a draw it would also cost the evidence of many others.
+    """
+    last = np.where(labels.known, done, done or UNSURE)
+    return np.where((turns == EVERY) & ~labels.open, last, turns)
 
 
 class Audit:
