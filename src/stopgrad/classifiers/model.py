@@ -3,7 +3,7 @@
 Shapes: N images, D width of their vectors, S supporting images, A anchors, T classes (1 for a regression).
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import torch
@@ -92,7 +92,7 @@ class Model(nn.Module):
 
     def scores(self, vectors: Tensor) -> Tensor:
         """Return the scores (N, T), for any number of vectors."""
-        return torch.cat([self._scores_and_cosines(some - self.mean)[0] for some in vectors.split(BATCH)])
+        return _in_batches(lambda some: self._scores_and_cosines(some - self.mean)[:1], vectors)[0]
 
     def _scores_and_cosines(self, centred: Tensor) -> tuple[Tensor, Tensor]:
         units = normalize(centred)
@@ -140,8 +140,21 @@ class Model(nn.Module):
 
     def predict_with_scores(self, vectors: Tensor) -> tuple[dict[str, Tensor], Tensor]:
         """Return `predict` and `scores`, at the cost of one."""
-        *columns, scores = map(torch.cat, zip(*map(self._scored, vectors.split(BATCH)), strict=True))
+        *columns, scores = _in_batches(self._scored, vectors)
         return dict(zip(self.outputs, columns, strict=True)), scores
+
+
+def _in_batches(function: Callable[[Tensor], tuple[Tensor, ...]], vectors: Tensor) -> list[Tensor]:
+    """Return the columns (N, ...) that a function gives vectors (N, D).
+
+    They are filled in place. Small results between the large buffers of the batches would fragment the heap,
+    by gigabytes for a million vectors.
+    """
+    columns = [one.new_empty(len(vectors), *one.shape[1:]) for one in function(vectors[:1])]
+    for start in range(0, len(vectors), BATCH):
+        for column, values in zip(columns, function(vectors[start : start + BATCH]), strict=True):
+            column[start : start + BATCH] = values
+    return columns
 
 
 def lead(scores: Tensor) -> Tensor:
