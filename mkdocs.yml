@@ -63,6 +63,7 @@ nav:
       - install.md
       - tutorials/classes.ipynb
       - tutorials/study.md
+      - tutorials/malaria.md
       - how_it_works.md
       - limits.md
   - Classify:

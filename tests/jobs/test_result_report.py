@@ -180,6 +180,8 @@ def test_a_hundred_classes_in_three_hundred_samples_can_be_mailed(prepared, in_s
 def test_a_sample_of_which_nothing_is_left_gets_no_point():
     samples = {"glass": {"classes": {}}, "b": {"classes": {"x": {"share": 0.5, "low": 0.2, "high": 0.6}}}}
     assert share_panels(samples, ["x"], lambda *_: "", {"x": "red"}).data[0].y == (None, 50)
+    rare = {"a": {"classes": {"x": {"share": 0.000044, "low": 0.0, "high": 0.001}}}}
+    assert share_panels(rare, ["x"], lambda *_: "", {"x": "red"}).data[0].y == (0.0044,)
 
 
 def write_run(folder, settings, **summary):

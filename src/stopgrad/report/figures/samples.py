@@ -46,7 +46,7 @@ def condition_panels(
         for at, samples in enumerate(conditions.values()):
             if samples:
                 places = at + np.linspace(-0.25, 0.25, len(samples) + 2)[1:-1]
-                mean = [round(float(_percent(samples, name, "share").mean()), 2)] * 2
+                mean = _listed(_percent(samples, name, "share").mean().repeat(2))
                 line = {"type": "scatter", "mode": "lines", "line": {"color": colour}, "hoverinfo": "skip"}
                 drawn.append(_points(samples, name, shown, colour) | {"x": _listed(places)})
                 drawn.append(line | {"x": [at - 0.3, at + 0.3], "y": mean})
@@ -56,9 +56,7 @@ def condition_panels(
 
 
 def _percent(samples: Mapping[str, Any], name: str, key: str) -> Any:
-    return np.array([100 * one["classes"].get(name, {}).get(key, np.nan) for one in samples.values()]).round(
-        2
-    )
+    return np.array([100 * one["classes"].get(name, {}).get(key, np.nan) for one in samples.values()])
 
 
 def _points(
@@ -153,5 +151,5 @@ def _cut(name: str, most: int) -> str:
 
 
 def _listed(values: Any) -> list[float | None]:
-    """Short numbers take less room than plotly's encoding of arrays."""
-    return [None if math.isnan(value) else value for value in values.round(2).tolist()]
+    """Short numbers take less room than plotly's encoding of arrays. A rare class keeps its digits."""
+    return [None if math.isnan(value) else float(f"{value:.4g}") for value in values.tolist()]
