@@ -129,7 +129,7 @@ def improve(page):
     expect(encoder).to_contain_text("-refit1.", timeout=LONG)
     for when in ("before", "after"):
         expect(encoder.get_by_role("row", name=when)).to_contain_text("20 of 20")
-    expect(files).to_contain_text("changed since classes.csv was written")
+    expect(files).to_contain_text("changed since classes.csv and its report were written")
     expect(page.locator(".next")).to_contain_text("write the results again")
 
 

@@ -94,6 +94,18 @@ def test_a_deleted_column_asked_comes_back(page):
     assert opened(FILE).read().labels.entries() == page.read().labels.entries() == before
 
 
+def test_a_table_that_is_read_just_as_an_editor_empties_it_loses_nothing(page, monkeypatch):
+    drawn = int(np.flatnonzero((page.read().lots < RESERVED) & page.read().labels.open)[0])
+    page.save({drawn: Entry("b", RANDOM)}, {})
+    before, copy, sheet = page.read().labels.entries(), read(FILE), Table._sheet
+    FILE.write_text(FILE.read_text() + "\n")
+    with monkeypatch.context() as patch:
+        patch.setattr(Table, "_sheet", lambda *given, **named: FILE.write_text("") or sheet(*given, **named))
+        page.read()
+    save([{"id": row["id"], "label": row["label"]} for row in copy])
+    assert (page.read().labels.entries(), page.disputed()) == (before, {})
+
+
 def test_a_copy_from_before_the_pages_first_answer():
     FILE.write_text("id,label\n0.png,a\n1.png,a\n2.png,\n")
     copy, page = read(FILE), opened(FILE, writing=True)

@@ -165,17 +165,23 @@ class Table:
 
     def read(self) -> Said:
         """Read the table as it is now; `UsageError` names a line that is wrong."""
-        stamp = stamp_of(self.place) if exists(self.place) and not is_folder(self.place) else None
+        stamp = self._stamp()
         if self._last is None or self._last[0] != stamp:
-            keeps = self.tracked and not is_new(self.place)
+            keeps, is_first = self.tracked and not is_new(self.place), self._is_first_reading
             with locked(self.folder) if keeps else nullcontext():
                 table = self._bytes_of(self.place)
                 said = self._read()
+                if self._stamp() != stamp:  # an editor is saving it, and the lines may only seem to be gone
+                    self._is_first_reading = is_first
+                    return said
                 if keeps:
                     self._keep(said)
                 self._stored = [table, *map(self._bytes_of, files_in(self.folder))]
             self._last = stamp, said
         return self._last[1]
+
+    def _stamp(self) -> Stamp | None:
+        return stamp_of(self.place) if exists(self.place) and not is_folder(self.place) else None
 
     @contextmanager
     def changing(self) -> Iterator[Said]:
