@@ -170,17 +170,19 @@ def test_a_label_gets_its_full_vector_without_a_new_search_for_neighbours(idle):
 
 
 def test_the_button_is_obeyed_while_a_table_is_being_written(idle, monkeypatch):
+    written = []
+
     def slow_classify(*_, **__):
-        labels = int(idle.work.record.read().labels.known.sum())
+        written.append(labels := int(idle.work.record.read().labels.known.sum()))
         if labels == 2:
             idle.work.record.save({2: Entry("c", "chosen")}, {})
         idle.classify()
-        return {"labels": labels}
+        return {"notes": []}
 
     monkeypatch.setattr("stopgrad.label_page.background.classify", slow_classify)
     idle.classify()
     catch_up(idle.background)
-    assert idle.progress()["classified"]["labels"] == 3
+    assert (written, idle.progress()["classifying"]) == ([2, 3], False)
 
 
 def test_an_improved_encoder_needs_no_second_cheap_pass(idle, monkeypatch):

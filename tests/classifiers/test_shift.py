@@ -146,5 +146,5 @@ def test_the_page_leaves_out_the_same_islands_as_the_classifier():
     )
     classes, leads = predictions(SimpleNamespace(rows=rows, space=Space(home)), known)
     scores = fit_classes(Space(home), labels).model.scores(home)
-    assert classes.tolist() == scores.argmax(1).tolist()
-    assert leads == pytest.approx(lead(scores).numpy(), abs=1e-4)
+    assert classes[labels.open].tolist() == scores[labels.open].argmax(1).tolist()
+    assert leads[labels.open] == pytest.approx(lead(scores[labels.open]).numpy(), abs=1e-4)

@@ -1,6 +1,6 @@
 """A whole study of objects with the README's two commands, and a stand-in for the person at the page.
 
-    python -m benchmarks.adapt.object_study smears FOLDER --work WORK
+    python -m benchmarks.vectors.object_study smears FOLDER --work WORK
 
 SET and FOLDER are those of `benchmarks.adapt.objects`. The stand-in sends the page's requests, and answers
 with the set's own labels. It labels 150 objects one by one, and then checks until the goal is stated. A
