@@ -150,10 +150,12 @@ def _in_batches(function: Callable[[Tensor], tuple[Tensor, ...]], vectors: Tenso
     They are filled in place. Small results between the large buffers of the batches would fragment the heap,
     by gigabytes for a million vectors.
     """
-    columns = [one.new_empty(len(vectors), *one.shape[1:]) for one in function(vectors[:1])]
-    for start in range(0, len(vectors), BATCH):
-        for column, values in zip(columns, function(vectors[start : start + BATCH]), strict=True):
-            column[start : start + BATCH] = values
+    columns = list[Tensor]()
+    for number, some in enumerate(vectors.split(BATCH)):
+        made = function(some)
+        columns = columns or [one.new_empty(len(vectors), *one.shape[1:]) for one in made]
+        for column, values in zip(columns, made, strict=True):
+            column[number * BATCH : (number + 1) * BATCH] = values
     return columns
 
 

@@ -22,7 +22,8 @@ def lines_of(result: dict[str, Any], with_shares: bool = False) -> list[str]:
         lines += _found(found)
     printed = list[object]()
     for way, parts in result["counts"].items():
-        rows = sorted(list(sizes.values()) for sizes in parts.values())  # the same samples may have two names
+        # a patient is P1 in one table, and drug/P1 in another
+        rows = sorted((part.rpartition("/")[2], *sizes.values()) for part, sizes in parts.items())
         if (way != "subfolder" or "batch" not in result["counts"]) and rows not in printed:
             lines += _counts(way, parts)
             printed.append(rows)
