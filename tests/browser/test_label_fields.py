@@ -95,7 +95,7 @@ def test_a_click_in_the_field_corrects_an_object(start):
     for at, key in ((8, "1"), (9, "2"), (10, "?")):  # without waiting for any reply
         page.mouse.click(*in_field(page, CENTRES[at], SIZE))
         page.keyboard.press(key)
-        page.wait_for_function("document.querySelectorAll('.tile.selected').length === 0")
+        expect(page.locator(".tile.selected")).to_have_count(0)
     idle(page)
     assert [table().get(name) for name in ids[20:23]] == [*order, None]
     expect(page.locator(".field .legend")).to_contain_text("unsure 1")
