@@ -10,6 +10,8 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Set
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field
+from functools import lru_cache
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
@@ -27,6 +29,8 @@ LOTS = "lots.npz"
 """The file of the table's random sample."""
 KEYS = 10
 """Number of classes that have a key in the page."""
+_PART = 1000
+"""Number of keys that are encoded together."""
 _NUMBER = re.compile(r"[-+.,\d]+(?:[eE][-+]?\d+)?")
 Step = dict[str, list[str]]
 """One save of the page: for each key its label and ``asked`` before, and then both after."""
@@ -220,6 +224,19 @@ def _opened(file: Path, kind: Format) -> Iterator[dict[str, Any]]:
 
 
 def _write(file: Path, content: dict[str, Any]) -> None:
-    text = json.dumps(content)
+    text = "{" + ", ".join(f"{json.dumps(name)}: {_encoded(one)}" for name, one in content.items()) + "}"
     if not file.is_file() or file.read_bytes() != text.encode():
         write_text(file, text)
+
+
+def _encoded(value: object) -> str:
+    """Do `json.dumps`. A save adds only a few keys, so the text of the others is mostly known already."""
+    if not isinstance(value, dict) or len(value) < _PART:
+        return json.dumps(value)
+    pairs = iter(value.items())
+    return "{" + ", ".join(map(_encoded_part, iter(lambda: tuple(islice(pairs, _PART)), ()))) + "}"
+
+
+@lru_cache(maxsize=256)
+def _encoded_part(pairs: tuple[tuple[str, object], ...]) -> str:
+    return json.dumps(dict(pairs))[1:-1]
