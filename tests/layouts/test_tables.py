@@ -29,6 +29,7 @@ FORMS = {
     "other headings": " File Name ,CLASS\n" + BODY,
     "foreign headings": "Tiere,\nDatei,Klasse\n" + BODY,
     "padded with NUL": PLAIN.replace("dog", "dog\0", 1),
+    "each label padded with NUL": PLAIN.replace("dog", "dog\0\0").replace("é", "é\0"),
     "no headings": BODY,
     "joined": PLAIN + PLAIN,
     "backslashes": PLAIN.replace("img/", ".\\img\\"),

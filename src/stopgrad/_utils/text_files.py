@@ -1,8 +1,8 @@
 """Turn the bytes of a user's file into text."""
 
-import json
-
 from stopgrad.errors import UsageError
+
+UNICODE = ("utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32", "utf-32-le", "utf-32-be")
 
 
 def decode(content: bytes) -> str:
@@ -14,8 +14,13 @@ def decode(content: bytes) -> str:
     Raises:
         UsageError: if it is no text, or not Unicode.
     """
+    encoding = None
+    if b"\0" in content:  # all other text is UTF-8, and need not wait for the import
+        import chardet
+
+        encoding = chardet.detect(content, include_encodings=UNICODE, no_match_encoding="utf-8")["encoding"]
     try:
-        return content.decode(_encoding_of(content))
+        return content.decode(encoding or "utf-8-sig")
     except UnicodeDecodeError as error:
         if b"\0" in content:
             raise UsageError("not text; save it as UTF-8 (in Excel: CSV UTF-8)") from None
@@ -24,12 +29,3 @@ def decode(content: bytes) -> str:
             f"line {line}: its encoding is not UTF-8, and the file does not say which letters it means; "
             "save it as UTF-8 (in Excel: CSV UTF-8)"
         ) from None
-
-
-def _encoding_of(content: bytes) -> str:
-    """Tell the kind of Unicode by the first letters, or by the ends of the lines if those are not Latin."""
-    if (encoding := json.detect_encoding(content)) == "utf-8" and b"\0" in (bare := content.rstrip(b"\0")):
-        for wide in ("utf-16-le", "utf-16-be"):
-            if 2 * content[: len(bare) + 1].decode(wide, "ignore").count("\n") > bare.count(b"\n"):
-                return wide
-    return encoding
