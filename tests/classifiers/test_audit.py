@@ -204,6 +204,38 @@ def test_confidences_that_know_nothing_cost_work_but_give_no_false_statement():
     assert (work.delivered == truth).mean() >= work.figures()["at_least"] >= 0.99
 
 
+def drawn_with_errors(draws, errors):
+    """Return the work after some draws, where the confidences expect 5.5 % of errors, and 10 % may be."""
+    truth, labels, _ = folder(8000, 0)
+    audit = FixedTable.begin(labels, truth).draw(labels, draws, np.random.default_rng(0))
+    answers = truth.copy()
+    answers[audit.drawn[:: draws // errors]] += 1
+    confidence = 1 - 0.22 * np.linspace(0, 1, 8000) ** 3
+    return Checking(answered(labels, audit.drawn, answers % 3), truth, confidence, 0.9, audit)
+
+
+@pytest.mark.parametrize(("draws", "errors"), [(24, 4), (48, 6), (120, 12)])
+def test_errors_among_the_draws_are_no_reason_to_audit_the_same_classes_anew(draws, errors):
+    work = drawn_with_errors(draws, errors)
+    assert work.with_draws(10, np.random.default_rng(0)).number == 0
+
+
+def test_a_much_better_classifier_gets_a_new_audit():
+    truth, labels, _, audit = audited(8000, 1600, 48)
+    work = Checking(labels, truth, np.full(8000, 0.99), 0.9, audit)
+    assert (work.stage, work.with_draws(10, np.random.default_rng(0)).number) == (AUDIT, 1)
+
+
+def test_the_draws_are_interrupted_only_for_checks_that_save_much_and_these_are_then_finished():
+    assert drawn_with_errors(24, 1).stage == drawn_with_errors(24, 2).stage == AUDIT
+    work = drawn_with_errors(48, 6)
+    planned, checked = work.figures()["to_check"], 0
+    while work.stage == CHECK:
+        rows, checked = work.likeliest_errors(50), checked + 50
+        work = replace(work, labels=answered(work.labels, rows, work.predicted))
+    assert checked > 0.8 * planned > 100
+
+
 def test_all_right_takes_every_image():
     truth, labels, predicted = folder(200, 3)
     work, _ = finished(truth, labels, predicted, np.full(200, 0.99), 1.0)

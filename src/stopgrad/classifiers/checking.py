@@ -21,7 +21,7 @@ from scipy.special import rel_entr, softmax
 from torch import Tensor
 
 from stopgrad._utils.percent import in_percent
-from stopgrad.classifiers.audit import RISK, Audit, AuditSample, FixedTable
+from stopgrad.classifiers.audit import EVERY, RISK, Audit, AuditSample, FixedTable
 from stopgrad.classifiers.choice import BEFORE_RANDOM
 from stopgrad.classifiers.classifier import Fit
 from stopgrad.classifiers.labels import Ints, Labels, Mask
@@ -38,6 +38,9 @@ OVERHEAD = 1.0
 """What the logarithm of the evidence loses because the audit does not know the number of errors."""
 FEWEST_CHECKS = 0.05
 """Share of the remaining work below which checking is not worth another round."""
+WORTH_A_BREAK = 0.2
+"""Share of the remaining work that checks must save to interrupt the draws. A few draws say little, and the
+plan would otherwise turn with every round."""
 THIRD = 0.05
 """Share of an image's doubt that goes to other classes than its best two."""
 CONFUSED = 0.2
@@ -96,7 +99,8 @@ class Checking:
     """The work towards the accuracy ``goal``, with the classes and confidences (N,) of the latest fit.
 
     With ``wanted`` (T,) classes, the goal is the share of their images to find. ``second`` (N,) are the next
-    best classes, which tell where such images may hide.
+    best classes, which tell where such images may hide. ``excess`` is the factor by which the draws of an
+    earlier audit correct the errors that the confidences expect.
     """
 
     labels: Labels
@@ -106,6 +110,7 @@ class Checking:
     audit: FixedTable | None = None
     wanted: Mask | None = None
     second: Ints | None = None
+    excess: float = 1.0
 
     @classmethod
     def of(
@@ -344,9 +349,19 @@ class Checking:
 
     @cached_property
     def _afresh(self) -> "Checking":
-        """The same with a new audit of the latest classes."""
+        """The same with a new audit of the latest classes.
+
+        It expects as many more errors as the draws have shown. Else it would seem less work whenever they do.
+        """
         audit = FixedTable.begin(self.labels, self.predicted, self.audit)
-        return replace(self, audit=audit)
+        return replace(self, audit=audit, excess=(self._without_gaps or self)._excess)
+
+    @cached_property
+    def _excess(self) -> float:
+        """The factor by which the draws correct the errors that the confidences expect."""
+        if (draws := self._draws) is None or not self._audited:
+            return self.excess
+        return _correction(draws, float(self._chance_to_count[draws.covered].sum()))
 
     @cached_property
     def _without_gaps(self) -> "Checking | None":
@@ -385,9 +400,7 @@ class Checking:
         assert draws is not None
         uncovered = ~self.labels.known & ~draws.covered
         allowed = self._allowed - int((uncovered & ~is_open).sum())
-        chances = self._chance_to_count * _correction(
-            draws, float(self._chance_to_count[draws.covered].sum())
-        )
+        chances = self._chance_to_count * self._excess
         ordered = np.sort(chances[draws.covered & is_open])[::-1]
         errors = chances[draws.covered].sum() - np.append(0, ordered.cumsum())  # after so many checks
         pool = draws.covered.sum() - np.arange(len(errors))
@@ -396,6 +409,11 @@ class Checking:
         checks = int(np.argmin(np.arange(len(sizes)) + sizes))
         if allowed < 0 or np.isinf(sizes[checks]):  # too many images were skipped
             return int(is_open.sum()), 0
+        is_drawing = (
+            self._audited and is_open[self.audit.turns == EVERY].all()
+        )  # no check since the last draw
+        if is_drawing and checks + sizes[checks] > (1 - WORTH_A_BREAK) * sizes[0]:
+            checks = 0
         return checks + int((uncovered & is_open).sum()), math.ceil(sizes[checks])
 
 
@@ -410,10 +428,9 @@ def _correction(draws: AuditSample, expected: float) -> float:
 def _sample_sizes(errors: Floats, too_many: int, pool: Ints, evidence: float) -> Floats:
     """Return how many draws usually give some ``evidence`` against ``too_many`` errors, in each case."""
     true, feared = (np.clip(count / np.maximum(pool, 1), 0, 1 - 1e-9) for count in (errors, too_many))
+    per_draw = rel_entr(true, feared) + rel_entr(1 - true, 1 - feared)  # rounding can make it negative
     with np.errstate(divide="ignore"):
-        endless = evidence / np.where(
-            true < feared, rel_entr(true, feared) + rel_entr(1 - true, 1 - feared), 0
-        )
+        endless = evidence / np.where((true < feared) & (per_draw > 0), per_draw, 0)
     sizes = pool * -np.expm1(-endless / np.maximum(pool, 1))  # a drawn image leaves the pool
     return np.where(pool < too_many, 0, np.where(true < feared, sizes, np.inf))
 
