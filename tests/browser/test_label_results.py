@@ -132,6 +132,13 @@ def test_checking_aims_at_rare_classes_and_says_the_cost_first(start):
     expect(summary(page)).to_contain_text("% are usual, and of the others at least")
 
 
+def test_unsure_images_that_rule_out_the_goal_are_named_before_all_others_are_checked(start):
+    give(42)
+    save([*rows(), *({"id": f"{i:03}.png", "label": "", "asked": "skipped"} for i in range(42, 62))])
+    page = start("check", accuracy=90)
+    expect(page.get_by_text("counts as an error, so look at your 20 again")).to_be_visible()
+
+
 def test_a_grid_of_likely_errors_keeps_its_corrections_and_its_selection(start):
     blur(60)
     labels, page = give(42), start("check", accuracy=90)

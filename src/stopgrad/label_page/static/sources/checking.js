@@ -31,8 +31,10 @@ export class Checking extends Source {
   }
 
   describe({ stage, suggestion, images }) {
-    const { check, complete, needed } = store.state;
-    if (images.length && suggestion) return [`Are these all “${suggestion}”?`, "The likeliest errors. Select any that is not, and give it its class. Then confirm the others."];
+    const { check, complete, needed, skipped } = store.state;
+    // No audit is planned if the unsure images are more errors than the goal allows. Deciding a few may then save checking all the rest.
+    const advice = skipped && check?.to_audit === 0 ? ` Each “unsure” counts as an error, so look at your ${skipped} again in the step “Label”.` : "";
+    if (images.length && suggestion) return [`Are these all “${suggestion}”?`, `The likeliest errors. Select any that is not, and give it its class. Then confirm the others.${advice}`];
     if (images.length) return aboutAlone(images[0]);
     if (needed && stage) return ["First label a few images", "Checking begins with 40 labels of two classes or more."];
     if (stage === "goal") return ["How accurate must your table be?", "The table gives every image a class. Checking ends with a statement about it."];
