@@ -251,3 +251,25 @@ def test_a_class_to_find_is_kept_with_the_labels_and_stated_alike_everywhere(pag
     given = [row["class"] == "ring" for row in rows_of("c.csv") if row["class"] and kind(row["id"]) == "a"]
     assert len(given) == COUNT // 3
     assert stated["at_least"] >= 0.85
+
+
+def test_a_renamed_class_stays_the_one_to_find_in_a_new_audit(page):
+    page.post("goal", json={"accuracy": 80, "find": ["a"]})
+    go_on(page, "audit")
+    text = FILE.read_text("utf-8").replace(",a,", ",ring,")
+    FILE.write_text(text.replace(",b,", ",c,", 10).replace(",c,", ",b,", 1), "utf-8")  # this voids the audit
+    assert settled(page)["find"] == ["ring"]
+    while (found := next_round(page))["stage"] == "check":
+        page.post(
+            "labels", json=[one | {"label": kind(one["id"]).replace("a", "ring")} for one in found["images"]]
+        )
+    assert (settled(page)["earlier_audits"], figures(page)["find"]) == (1, ["ring"])
+
+
+def test_a_class_stays_the_one_to_find_if_it_is_renamed_before_the_first_draw(page):
+    page.post("goal", json={"accuracy": 80, "find": ["a"]})
+    for old, new in (("a", "ring"), ("b", "a")):
+        state = page.post("rename", json={"old": old, "new": new}).json()["state"]
+        assert settled(page)["find"] == ["ring"]
+    page.post("undo", params={"number": state["undo"]["number"]}).raise_for_status()
+    assert settled(page)["find"] == ["ring"]

@@ -5,6 +5,7 @@ An old fit may steer the work. A figure about the table that depends on the fit 
 labels, since `classify` would give another.
 """
 
+import copy
 from collections.abc import Callable, Sequence
 from contextlib import nullcontext
 from threading import RLock
@@ -79,6 +80,15 @@ class Checker:
             audit.table, audit.find = earlier.table, earlier.find if find is None else audit.find
             self._record.save_audit(audit)
 
+    def follow(self, old: str, new: str) -> None:
+        """Let the classes to find follow a new name. The ``old`` one stays among them, for an undo."""
+        if not (audit := self._record.audit()) or {old, new}.isdisjoint(audit.find):
+            return
+        with self._lock, self._record.drawing():
+            audit = copy.copy(self._record.audit() or audit)
+            audit.find = (*(name for name in audit.find if name != new), *[new] * (old in audit.find))
+            self._record.save_audit(audit)
+
     def cost(self, accuracy: float, find: Sequence[str]) -> dict[str, Any] | None:
         """Return the images ``to_check`` and ``to_audit`` for a goal; None while that waits for a fit.
 
@@ -140,7 +150,9 @@ class Checker:
                     return CheckRound(WAITING)
                 if not len(table.waiting(checking.labels)):
                     table = checking.with_draws(count, audit.random)
-                    save_draws(self._record, audit, table, forecast.rows)
+                    # a new table does not know the former names of the classes to find
+                    aim = Audit(audit.accuracy, find=figures["find"]) if is_new else audit
+                    save_draws(self._record, aim, table, forecast.rows)
                 places = table.waiting(checking.labels)[:count]
             else:
                 return CheckRound(stage)

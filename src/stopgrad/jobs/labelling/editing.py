@@ -150,6 +150,8 @@ class Editor:
             name = next(iter(saved.values())).label
             verb = "merging “{}” into “{}”" if name in labels.classes else "renaming “{}” to “{}”"
             self._add(work, saved, labels, order, verb.format(old, name))
+            if name not in labels.classes:
+                work.checker.follow(old, name)
             return name
 
     def settle(self, work: Labelling, images: Collection[str] | None, use_page: bool) -> None:
