@@ -204,3 +204,18 @@ def test_commands_use_an_older_copy_as_it_is_and_its_classes_stay_left_out(page)
     found = load_all(DataSettings(name="data", labels=str(FILE), workers=0)).found  # as adapt reads it
     assert np.bincount(found.label[found.label >= 0]).tolist() == [5, 1, 2]
     assert now(page) == "aaaaaaemptyemptyc."  # the page can still bring its answers back
+
+
+def test_a_command_does_not_use_the_half_of_a_table_that_an_editor_has_saved_so_far(monkeypatch):
+    FILE.write_text(whole := "id,label,asked\n0.png,a,chosen\n1.png,b,chosen\n2.png,b,chosen\n")
+    record, sheet = opened(FILE), Table._sheet
+    FILE.write_text(whole[:30])
+
+    def finished_meanwhile(*given, **named):
+        cells = sheet(*given, **named)
+        if FILE.read_text() != whole:
+            FILE.write_text(whole)
+        return cells
+
+    monkeypatch.setattr(Table, "_sheet", finished_meanwhile)
+    assert len(record.top.read().lines) == 3

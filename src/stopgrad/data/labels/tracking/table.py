@@ -44,6 +44,8 @@ from stopgrad.stored.run import RunFolder
 
 BEFORE_LABELLING = 500
 """Most images of an unknown table that are read before a person can label. `classify` reads the rest."""
+READINGS = 3
+"""How often a table is read if it changes meanwhile."""
 
 
 class Conflict(UsageError):
@@ -165,20 +167,23 @@ class Table:
 
     def read(self) -> Said:
         """Read the table as it is now; `UsageError` names a line that is wrong."""
-        stamp = self._stamp()
-        if self._last is None or self._last[0] != stamp:
+        for _ in range(READINGS):
+            stamp = self._stamp()
+            if self._last is not None and self._last[0] == stamp:
+                return self._last[1]
             keeps, is_first = self.tracked and not is_new(self.place), self._is_first_reading
             with locked(self.folder) if keeps else nullcontext():
                 table = self._bytes_of(self.place)
                 said = self._read()
                 if self._stamp() != stamp:  # an editor is saving it, and the lines may only seem to be gone
                     self._is_first_reading = is_first
-                    return said
+                    continue
                 if keeps:
                     self._keep(said)
                 self._stored = [table, *map(self._bytes_of, files_in(self.folder))]
             self._last = stamp, said
-        return self._last[1]
+            break
+        return said
 
     def _stamp(self) -> Stamp | None:
         return stamp_of(self.place) if exists(self.place) and not is_folder(self.place) else None
