@@ -70,12 +70,13 @@ def test_known_new_and_repeated_images_keep_their_order_and_need_no_file(adapter
     assert adapter.embed(IMAGES).reused == 40
 
 
-def test_a_folder_that_pathlib_sorts_in_another_order_gets_a_warning(adapter, vectors, tmp_path):
+def test_a_folder_that_pathlib_sorts_in_another_order_is_refused(adapter, vectors, tmp_path):
     for folder, image in zip(("plate-2", "plate"), IMAGES, strict=False):
         (tmp_path / folder).mkdir()
         Image.fromarray(image).save(tmp_path / folder / "0.png")
-    with pytest.warns(UserWarning, match=r"plate-2/0\.png comes before plate/0\.png"):
-        np.testing.assert_allclose(adapter.transform(tmp_path), vectors[:2], atol=1e-4)
+    with pytest.raises(UsageError, match=r"plate-2/0\.png comes before plate/0\.png"):
+        adapter.transform(tmp_path)
+    np.testing.assert_allclose(adapter.embed(tmp_path).vectors, vectors[:2], atol=1e-4)
 
 
 def test_files_give_the_same_vectors_and_a_damaged_one_shifts_no_row(adapter, vectors, tmp_path):

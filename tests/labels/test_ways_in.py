@@ -413,10 +413,12 @@ def test_so_is_that_of_groups_and_batches(what):
         ([f"{('p', 'p-2')[i % 2]}/{i:02}.png" for i in range(COUNT)], "p-2/11.png comes before p/00.png"),
     ],
 )
-def test_labels_by_position_warn_of_a_folders_surprising_order(names, pair, read):
-    saved(names)
-    with pytest.warns(UserWarning, match=pair):
-        assert read("data", KINDS).labels == KINDS
+def test_labels_by_position_are_refused_if_a_folder_has_two_orders(names, pair, read):
+    paths, wanted = saved(names), [kind for _, kind in sorted(zip(names, KINDS, strict=True))]
+    with pytest.raises(UsageError, match=f"{pair}.*a mapping"):
+        read("data", KINDS)
+    assert read("data", dict(zip(names, KINDS, strict=True))).labels == wanted
+    assert read(paths, KINDS).labels == KINDS
 
 
 # ---- the estimators
@@ -437,6 +439,17 @@ def test_the_classifier_knows_the_marks_of_tables():
     with pytest.warns(UserWarning, match="no label: NA, unlabeled"):
         assert sg.Classifier(no_label="NA").fit(VECTORS, labels).classes_.tolist() == list("abc")
     assert len(sg.Classifier(no_label=None).fit(VECTORS, labels).classes_) == 6
+
+
+@pytest.mark.parametrize(
+    "names", [("het", "wt", "null"), ("dim", "high", "Unsorted"), ("1+", "2+", "-"), ("high", "low", "-")]
+)
+def test_the_classifier_drops_no_text_that_may_be_a_class(names):
+    labels = [names["abc".index(kind)] for kind in TRUTH]
+    with pytest.raises(UsageError, match=f"'{names[2]}' may be a class or no label"):
+        sg.Classifier().fit(VECTORS, labels)
+    assert sg.Classifier(no_label=None).fit(VECTORS, labels).predict(VECTORS).tolist() == labels
+    assert sg.Classifier(no_label=names[2]).fit(VECTORS, labels).classes_.tolist() == list(names[:2])
 
 
 def test_the_estimators_match_indexes(silent):

@@ -356,6 +356,7 @@ def test_zeros_lost_in_a_spreadsheet_split_no_class_and_no_patient(root, table):
 
 
 @pytest.mark.parametrize("count", [1, 2, 30])
-def test_tabs_separate_although_labels_have_commas_and_spaces(count):
-    rows = [[f"{i}.png", "tench, Tinca"] for i in range(count)]
+@pytest.mark.parametrize("unlabelled", [[], [["last.png"]], [["the last.png"]]])
+def test_tabs_separate_although_labels_have_commas_and_spaces(count, unlabelled):
+    rows = [[f"{i}.png", "tench, Tinca"] for i in range(count)] + unlabelled
     assert [cells for _, cells in rows_of("\n".join(map("\t".join, rows)))] == rows

@@ -197,6 +197,8 @@ def test_a_damaged_field_is_skipped(study):
     cache = cache_of(study, "later", "all")
     assert cache.complete(np.arange(24)).tolist() == list(range(12, 24))
     assert sorted(cache.unreadable) == list(range(12))
+    with pytest.raises(UsageError, match=r"f7\.png/x.*search by another image"):
+        sg.search(study / "run", found("all", "later").images.ids[0], "later", objects="all", quiet=True)
 
 
 def test_a_search_by_an_object_uses_its_own_vector(study):

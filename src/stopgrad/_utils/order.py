@@ -1,7 +1,6 @@
 """The order of names, and of values that may not be in that of their images. pandas is not imported."""
 
 import re
-import warnings
 from collections.abc import Sequence
 from itertools import pairwise
 from typing import Any
@@ -81,17 +80,15 @@ def ambiguous_index(what: str) -> UsageError:
     )
 
 
-def warn_of_order(what: str, ids: Sequence[str], numbers: bool = False) -> None:
-    """Warn if a folder's ``ids`` are not in the order of sorted `Path` objects, or of their ``numbers``."""
+def check_order(what: str, ids: Sequence[str], advice: str, numbers: bool = False) -> None:
+    """Raise `UsageError` unless a folder's ``ids`` are also sorted as `Path` objects, and by ``numbers``."""
     for key in (_by_parts, _by_numbers) if numbers else (_by_parts,):
         for at, (first, second) in enumerate(pairwise(map(key, ids))):
             if second < first:
-                warnings.warn(
-                    f"{what}: the order of a folder is that of its paths as text, so {ids[at]} comes before "
-                    f"{ids[at + 1]}; for another order, give the images as a list of paths",
-                    stacklevel=2,
+                raise UsageError(
+                    f"{what}: the order of this folder is not clear, since {ids[at]} comes before "
+                    f"{ids[at + 1]} only as text; give the images as a list of paths, or {advice}"
                 )
-                return
 
 
 def _by_parts(path: str) -> list[str]:

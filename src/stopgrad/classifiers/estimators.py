@@ -159,7 +159,7 @@ class _FewLabels:
         column = _column(y, "y", count)
         # NumPy turns -1 into text when it stands among names
         marks = [] if self.no_label is None else [self.no_label, str(self.no_label)]
-        if self.no_label == -1 or _is_na(self.no_label):
+        if self.no_label == -1 or _may_be_class(self.no_label):
             marks += ["-1", "-1.0", *_marks_of_tables(column, self.no_label)]
         known = np.array([not _is_missing(label) and label not in marks for label in column.tolist()])
         given = column[known]
@@ -175,8 +175,8 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
 
     Args:
         no_label: the value of ``y`` for a row without a label. None, NaN and "" always mean that. With the
-            default or "NA", so do texts such as "unlabeled", as in a table of labels. With the default, "NA"
-            in ``y`` is an error, because it may be a class.
+            default, so do texts such as "unlabeled", as in a table of labels. "NA", "null", "-" and
+            "unsorted" may be classes, so they are an error unless ``no_label`` is that text or None.
 
     Attributes:
         classes_: (T,), sorted.
@@ -423,15 +423,17 @@ def _in_order(X: Any, **given: Any) -> list[Any]:
     return ordered
 
 
-def _is_na(label: Any) -> bool:
-    return isinstance(label, str) and label.strip().casefold() == "na"
+def _may_be_class(label: Any) -> bool:
+    """Whether a mark for no label is also the name of an element, a genotype, a grade or a kind of sample."""
+    return isinstance(label, str) and label.strip().casefold() in ("na", "null", "-", "–", "—", "unsorted")
 
 
 def _marks_of_tables(column: NDArray[Any], no_label: Hashable) -> list[str]:
     """Return the texts that mean no label in a table, and name them. One that may be a class is an error."""
     texts = {label for label in column.tolist() if isinstance(label, str) and not _is_missing(label)}
     marks = sorted(text for text, meant in meanings("label", texts).items() if not meant)
-    if not _is_na(no_label) and (doubtful := [text for text in marks if _is_na(text)]):
+    said = str(no_label).strip().casefold()
+    if doubtful := [text for text in marks if _may_be_class(text) and text.strip().casefold() != said]:
         raise UsageError(
             f"y: {doubtful[0]!r} may be a class or no label; say which with no_label=None or "
             f"no_label={doubtful[0]!r}"

@@ -19,7 +19,7 @@ from sklearn.utils.validation import check_is_fitted
 from stopgrad import jobs
 from stopgrad._utils.caller import state_kept
 from stopgrad._utils.files import to_json, whole_folder, write_text
-from stopgrad._utils.order import warn_of_order
+from stopgrad._utils.order import check_order
 from stopgrad._utils.paths import local_output, names_checked
 from stopgrad._utils.progress import display
 from stopgrad._utils.shell import quote
@@ -144,7 +144,8 @@ class Adapter(TransformerMixin, BaseEstimator):
         """Return the vectors, float32 (N, D), in the order of the images, or of a folder's paths as text.
 
         Raises:
-            UsageError: if an image cannot be read, because all later rows would be shifted. See `embed`.
+            UsageError: if an image cannot be read, because all later rows would be shifted, or if `pathlib`
+                sorts a folder in another order. See `embed`.
         """
         found = self._embed(X, strict=True)
         for note in found.notes:
@@ -275,7 +276,7 @@ class Adapter(TransformerMixin, BaseEstimator):
             if strict:
                 _refuse_skipped(found.skipped)  # most are known before the work
                 if folder_of(settings) and not settings.has_scenes:
-                    warn_of_order("transform", found.part.ids)
+                    check_order("transform", found.part.ids, "use adapter.embed, which also gives the ids")
                 # the other notes are about splits and labels
                 found = replace(found, notes=found.partition.reading_notes if found.partition else ())
             cache = VectorCache(loaded, found.part, VectorStore.holding(self._run.vector_files()))

@@ -14,8 +14,10 @@ from torch import Tensor, nn
 from stopgrad._utils.paths import local_input
 from stopgrad._utils.progress import display
 from stopgrad._utils.results import TableResult
+from stopgrad.data.decoding.decode import UnreadableImage
 from stopgrad.data.decoding.reading import Reading
 from stopgrad.data.finding.data_names import folder_of
+from stopgrad.data.parts import Part
 from stopgrad.data.pictures import pixels_of
 from stopgrad.data.thumbnails import SMALL, small_jpegs, thumbnail
 from stopgrad.data.tiles.grid import is_region
@@ -137,17 +139,25 @@ def _vector(source: ImageSource, name: str, pixels: Tensor) -> Tensor:
     return vector_of(source.loaded, pixels)
 
 
+def _own_pixels(part: Part, row: int) -> Tensor:
+    """Read an image of the folder; `UsageError` if it is damaged, since no other one may replace it."""
+    try:
+        return torch.from_numpy(part.decode(row))
+    except UnreadableImage as error:
+        raise UsageError(f"{part.name(row)}: {error}; search by another image") from error
+
+
 def _pixels(source: ImageSource, image: Picture) -> Tensor:
     """Read the picture to search by."""
     if not isinstance(image, str | Path):
         return pixels_of(image, query_reading(source))
     if folder_of(source.settings) is None and str(image) in (ids := source.images.part.ids):
-        return source.images.part[ids.index(str(image))]
+        return _own_pixels(source.images.part, ids.index(str(image)))
     below = (folder_of(source.settings) or Path()) / image
     if source.settings.has_scenes and is_region(name := Path(image).as_posix()):
         if name not in (ids := source.images.part.ids):
             raise UsageError(f"{name}: no such tile, or an empty one; the first is {ids[0]}")
-        return source.images.part[ids.index(name)]
+        return _own_pixels(source.images.part, ids.index(name))
     file = str(below) if not os.path.exists(image) and below.exists() else image
     return pixels_of(file, query_reading(source, str(file)))
 

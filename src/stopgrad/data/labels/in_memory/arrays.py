@@ -15,12 +15,12 @@ from numpy.typing import ArrayLike
 from stopgrad._utils.files import write_text
 from stopgrad._utils.order import (
     ambiguous_index,
+    check_order,
     counts_rows,
     has_index,
     matched,
     shares_index,
     shuffles_rows,
-    warn_of_order,
 )
 from stopgrad.data.decoding.decode import SUFFIXES, suffix_of
 from stopgrad.data.files.blobs import Texts
@@ -147,7 +147,7 @@ def by_position(what: str, given: Any, images: Any, ids: Sequence[str], root: Pl
             if has_index(images) or shuffles_rows(given.index) or may_name_files:
                 raise ambiguous_index(what)
         elif len(values) == len(ids) and images is None and root is not None and not is_region(ids[0]):
-            warn_of_order(what, ids, numbers=True)
+            check_order(what, ids, "give a mapping from the names of the files", numbers=True)
     if len(values) != len(ids):
         raise UsageError(
             f"{what}: got {len(values):,} for {len(ids):,} images; give a value or None for each of the "
@@ -200,8 +200,8 @@ def _of_mapping(what: str, given: Mapping[Any, Any], ids: Sequence[str], root: P
     for row, file in enumerate(map(Path, ids if root else ())):
         if file.stem.isdecimal() and (number := int(file.stem)) != row and number in given:
             raise UsageError(
-                f"{what}: the key {number} may mean a position or {file.name}; give a list, with one "
-                "value or None for each image"
+                f"{what}: the key {number} may mean a position or {file.name}; use the names of the files "
+                "as keys"
             )
     if outside := [key for key in given if not isinstance(key, Integral) or not 0 <= int(key) < len(ids)]:
         raise UsageError(f"{what}: {outside[0]!r} is not the position of one of the {len(ids):,} images")

@@ -115,8 +115,12 @@ def separator_of(text: str) -> str:
     import clevercsv
 
     dialect = clevercsv.Sniffer().sniff(sample, ",;\t|")
-    in_every_line = (sign for sign in "\t;|" if lines and all(sign in line for line in lines))
-    return (dialect and dialect.delimiter) or next(in_every_line, " ")
+    if dialect and dialect.delimiter:
+        return str(dialect.delimiter)
+    if any("\t" in line.strip() for line in lines):
+        return "\t"
+    divided = [line for line in lines if re.search("[ \t;|]", line)]  # others name an image without a label
+    return next((sign for sign in "\t;|" if divided and all(sign in line for line in divided)), " ")
 
 
 def lines_of(text: str, separator: str) -> Iterator[Row]:
