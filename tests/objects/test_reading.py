@@ -368,6 +368,73 @@ def test_further_images_beside_the_images_stay(other):
     assert tops_of(write_tissue(other, field("f0"))) == {"images", other.split("/")[0]}
 
 
+def cells(seed):
+    """A grey field of 8 bits with discs at random places, and their mask in the same form."""
+    random, ids = np.random.default_rng(seed), np.zeros((HEIGHT, WIDTH), np.uint8)
+    for number, place in enumerate(random.integers(8, 82, (6, 2)), 1):
+        ids[disc(*place)] = number
+    return (random.integers(60, 100, ids.shape) + 90 * (ids > 0)).astype(np.uint8), ids
+
+
+def write_pairs(images, other, draw, picture=lambda at: cells(at)[0]):
+    for at in range(12):
+        save(f"tissue/{images.format(at)}", picture(at))
+        save(f"tissue/{other.format(at)}", draw(at))
+    return DataSettings(name="tissue", workers=0)
+
+
+def ids_of(settings):
+    listed = load_all(settings).found
+    return {listed.store.name(row) for rows in listed.rows.values() for row in rows}
+
+
+def white(at):
+    return 255 * (cells(at)[1] > 0).astype(np.uint8)
+
+
+@pytest.mark.parametrize(
+    ("images", "other", "draw"),
+    [
+        ("images/f{}.png", "nuclei/f{}.png", lambda at: cells(at)[1]),
+        ("images/f{}.png", "nuclei/f{}_cyto.png", lambda at: cells(at)[1] * np.uint8(at % 4 > 0)),
+        ("images/f{}.jpg", "expert/f{}.jpg", white),
+        ("dapi/train/f{}.tif", "stardist/train/f{}.tif", white),
+        ("f{}.png", "nuclei/f{}.png", white),
+        ("p{}/scan/0.png", "p{}/roi/0.png", white),
+    ],
+)
+def test_masks_in_the_format_of_their_images_are_known_by_their_pixels(images, other, draw):
+    settings = write_pairs(images, other, draw)
+    assert ids_of(settings) == {images.format(at) for at in range(12)}
+    assert [one.count for one in load_all(settings).found.skipped] == [12]
+    of_an_old_run = SimpleNamespace(ids=[other.format(0)], labels=[None])
+    assert sum(map(len, find_folder(settings.but(dir="tissue").following(of_an_old_run)).rows.values())) == 24
+
+
+def test_shapes_that_do_not_fit_the_images_are_a_question_with_three_answers():
+    settings = write_pairs("images/f{}.png", "odd/f{}.png", lambda at: cells(at + 50)[1])
+    with pytest.raises(UsageError, match=r"odd/ looks like masks for images/.*data\.exclude=odd"):
+        load_all(settings)
+    assert tops_of(settings.but(exclude=["odd"])) == tops_of(settings.but(objects="tissue/odd")) == {"images"}
+    assert tops_of(settings.but(layout="flat")) == {"images", "odd"}
+
+
+@pytest.mark.parametrize(
+    ("first", "picture", "draw"),
+    [
+        ("photos", lambda at: cells(at)[0], lambda at: white(at + 50)),  # classes, numbered alike
+        ("images", white, lambda at: white(at + 50)),  # all are shapes
+        ("images", lambda at: cells(at)[0], lambda at: white(at) ^ np.roll(white(at), 2, 0)),  # lines
+        ("images", lambda at: cells(at)[0], lambda at: cells(at)[0] // 16 * 16),  # few levels of grey
+        ("images", lambda at: cells(at)[0], lambda at: np.uint8(cells(at)[0] > 98) * 80),  # with specks
+        ("images", lambda at: cells(at)[0], lambda at: cells(at)[0] & white(at)),  # on black
+        ("images", lambda at: cells(at)[0], lambda at: cells(at)[0] // 2 | ~white(at) | ~white(at + 50)),
+    ],
+)
+def test_drawings_and_plain_pictures_are_no_masks(first, picture, draw):
+    assert len(ids_of(write_pairs(first + "/f{}.png", "other/f{}.png", draw, picture))) == 24
+
+
 def test_workers_get_the_same_windows():
     write_study(1)
     store = found("masks").images.store

@@ -17,12 +17,14 @@ from stopgrad.data.files.caches.file_checks import Ints
 from stopgrad.data.files.storage import place_of, relative
 from stopgrad.data.files.stores import Store
 from stopgrad.data.finding._band_files import suggested_bands
+from stopgrad.data.finding._mask_folders import like_masks
 from stopgrad.data.finding.channel_sets import suggested_channels, with_joined_channels
 from stopgrad.data.finding.folder_index import FolderIndex, index_folder
 from stopgrad.data.labels.batches import layout_beside_batches
 from stopgrad.data.labels.folders.folder_labels import ImageFolders, with_labels
 from stopgrad.data.labels.folders.folder_layout import (
     Folder,
+    is_of_pictures,
     mask_files,
     mask_folders,
     stated_layout,
@@ -138,6 +140,7 @@ def _images(index: FolderIndex, settings: DataSettings) -> tuple[Images, list[Sk
     notes = [f"data.exclude: no image is called {text}" for text, count in excluded.items() if not count]
     if settings.layout == "auto":
         tops = {*mask_folders(images), *_masks_of_any_name(index, images, settings)}
+        tops |= _masks_by_pixels(index, images, tops, settings)
         masks = defaultdict[str, list[str]](list)
         for folder, own in list(images.items()):
             if top := next((folder[:n] for n in range(len(folder) + 1) if folder[:n] in tops), None):
@@ -163,12 +166,41 @@ def _masks_of_any_name(index: FolderIndex, images: Images, settings: DataSetting
         below = (own for folder, own in images.items() if folder[: len(top)] == top)
         return {(suffix_of(name), forms[row].tobytes()) for own in below for name, row in own.items()}
 
-    forms, kept = index.checks.forms, settings.opened.splits
+    forms = index.checks.forms
     for twin, pictures in twin_folders(images):
-        own, start = kinds(twin), composed("/".join(twin)) + "/"
-        is_kept = kept is not None and any(composed(name).startswith(start) for name in kept.ids)
-        if {suffix for suffix, _ in own} <= _LOSSLESS and own.isdisjoint(kinds(pictures)) and not is_kept:
+        own = kinds(twin)
+        is_other = {suffix for suffix, _ in own} <= _LOSSLESS and own.isdisjoint(kinds(pictures))
+        if is_other and not _is_kept({twin}, settings):
             yield twin
+
+
+def _masks_by_pixels(
+    index: FolderIndex, images: Images, known: set[Folder], settings: DataSettings
+) -> set[Folder]:
+    """Return the further folders that hold the outlines of other images. A run keeps those that it has.
+
+    Raises:
+        UsageError: if shapes beside images/ may as well be masks as drawings.
+    """
+    left = {one: own for one, own in images.items() if not any(one[:n] in known for n in range(len(one) + 1))}
+    found = [one for one in like_masks(index, left) if not _is_kept(one.folders, settings)]
+    tops = {top for one in found if one.fit for top in one.folders}
+    for one in found:
+        if is_of_pictures(one.beside) and not one.folders <= tops:
+            if not settings.objects:
+                raise UsageError(
+                    f"{index.store.root}: {'/'.join(min(one.folders))}/ looks like masks for {one.beside}/; "
+                    f"give it to --objects, or add --set data.exclude={min(one.folders)[-1]}; if it holds "
+                    "images, name the levels with --set data.layout, such as flat or class"
+                )
+            tops |= one.folders
+    return tops
+
+
+def _is_kept(folders: set[Folder], settings: DataSettings) -> bool:
+    """Whether the run that follows these settings has images below one of the folders."""
+    kept, starts = settings.opened.splits, tuple(composed("/".join(one)) + "/" for one in folders)
+    return kept is not None and any(composed(name).startswith(starts) for name in kept.ids)
 
 
 def _matcher(pattern: str) -> re.Pattern[str]:

@@ -192,6 +192,21 @@ def is_called_mask(name: str) -> bool:
     return bool(_MASK_ENDING.search(stem := _stem(name)) or _OUTPUT_ENDING.search(stem))
 
 
+def image_names(mask: str, example: str) -> list[str]:
+    """Return the names that the image of a mask may have, in a folder that holds the file ``example``.
+
+    >>> image_names("a_nuclei.png", "b.jpg")
+    ['a_nuclei.png', 'a_nuclei.jpg', 'a.jpg']
+    """
+    stem, suffix = _stem(mask), example.removeprefix(_stem(example))
+    return [mask, stem + suffix, re.sub(r"([-_. ][^\W\d_]+)+$", "", stem) + suffix]
+
+
+def is_of_pictures(name: str) -> bool:
+    """Whether a folder has a name such as images or raw, which no class has."""
+    return (_of_images(name) and not core(name)) or core(name) in ("raw", "rgb", "input", "inputs")
+
+
 def _stem(name: str) -> str:
     return name.removesuffix(".gz").rpartition(".")[0]
 
