@@ -58,6 +58,13 @@ def test_a_users_method_is_trained_as_it_says_with_the_recipe_of_ours(work, reci
     )  # fmt: skip
 
 
+@pytest.mark.parametrize(("images", "batch"), [(15, 4), (63, 16), (64, 64), (100, 64)])
+def test_one_core_lowers_its_batch_only_if_the_images_do_not_fill_it(images, batch):
+    facts = Facts(Machine("cpu"), Survey(images, 5, 32, 32, None), arrangement=Arrangement())
+    assert resolve({**FOLDER, "recipe": "one-core"}, facts).batch_size == batch
+    assert resolve({**FOLDER, "recipe": "one-core", "batch_size": 48}, facts).batch_size == 48
+
+
 def test_each_value_names_the_layer_that_has_won():
     changes = {**FOLDER, "epochs": 7, "predictor": {"eps": 0.1}, "ignore": "blur"}
     rows = origins(resolve(changes, FACTS).but(threads=3), changes, FACTS)

@@ -11,6 +11,7 @@ import shapely
 import tifffile
 from PIL import Image
 
+from stopgrad._utils import progress
 from stopgrad.data.finding.folder import find_folder
 from stopgrad.data.objects.formats import masks
 from stopgrad.data.objects.outlines import Outlines, painted
@@ -433,6 +434,19 @@ def test_shapes_that_do_not_fit_the_images_are_a_question_with_three_answers():
 )
 def test_drawings_and_plain_pictures_are_no_masks(first, picture, draw):
     assert len(ids_of(write_pairs(first + "/f{}.png", "other/f{}.png", draw, picture))) == 24
+
+
+def test_the_progress_speaks_of_objects_once_they_are_found():
+    write_study(1)
+    with progress.display(visible=False):
+        found("masks")
+        with (
+            progress.phase("Embedding the held-out images") as ours,
+            progress.phase("Checking images") as files,
+        ):
+            assert (ours.title, files.title) == ("Embedding the held-out objects", "Checking images")
+    with progress.display(visible=False), progress.phase("Loading images") as later:
+        assert later.title == "Loading images"
 
 
 def test_workers_get_the_same_windows():

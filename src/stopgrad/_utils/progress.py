@@ -27,6 +27,8 @@ from rich.progress import (
     TimeRemainingColumn,
 )
 
+from stopgrad._utils.nouns import worded
+
 EVERY = 4.0
 """Seconds between two checks for a new phase. A shorter phase may get no log line."""
 REPEAT = 60.0
@@ -35,6 +37,8 @@ RARER = 0.1
 """The same as a share of the time so far. The longer of the two applies."""
 LONG = 60.0
 """Seconds left above which a phase gets a log line as soon as they are known."""
+_OF_FILES = ("Checking images", "Finding the images")
+"""The beginnings of titles that are about whole images, even if these hold objects."""
 
 
 class Phase:
@@ -81,7 +85,7 @@ class Display:
         visible = visible and os.environ.get("RANK", os.environ.get("SLURM_PROCID", "0")) == "0"
         widgets = self.console.is_jupyter and find_spec("ipywidgets") is not None
         self.live = visible and (self.console.is_terminal or widgets)
-        self.visible = visible
+        self.visible, self.noun = visible, "image"
         self.phases: list[Phase] = []
         self.started, self._ended = time.monotonic(), threading.Event()
 
@@ -114,6 +118,7 @@ class Display:
     @contextmanager
     def phase(self, title: str, total: int | None, done: int, kept: bool) -> Iterator[Phase]:
         """See `phase`."""
+        title = title if title.startswith(_OF_FILES) else worded(title, self.noun)
         now = Phase(self, title, total, done)
         self.phases.append(now)
         if self.live:
@@ -182,6 +187,12 @@ def phase(
         kept: whether the line stays after the phase.
     """
     return (_open or Display(visible=False)).phase(title, total, done, kept)
+
+
+def call_images(noun: str) -> None:
+    """Let the later phases of the open display say ``noun`` for the word "image"."""
+    if _open is not None:
+        _open.noun = noun
 
 
 def advance(done: int) -> None:

@@ -123,7 +123,7 @@ FOR_ONE_CORE: dict[str, Any] = {
     "light": True,
     "length": {"images": 300_000, "fewest_epochs": 1, "warmups": 32, "evaluations": 10},
     "rules": (
-        "convnet", "small views", "middle", "length",
+        "convnet", "small views", "middle", "length", "full batch",
         ("known images", {"evaluation": {"images": 512, "labelled": 10_000}}),
     ),
 }  # fmt: skip

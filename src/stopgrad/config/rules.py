@@ -107,6 +107,11 @@ def batch_size(run: Situation, own: Nested) -> Nested:
     return {"batch_size": min(own["batch_size"], most)} if run.images else {}
 
 
+def full_batch(run: Situation, own: Nested) -> Nested:
+    """Apply `batch_size` only if the images do not fill one batch."""
+    return batch_size(run, own) if run.images < own["batch_size"] else {}
+
+
 def length(run: Situation, own: Nested) -> Nested:
     """Choose the epochs that show the recipe's number of images, and spread warm-up and evaluations."""
     table, epochs = own["length"], run.chosen.get("epochs")
@@ -244,7 +249,7 @@ def middle(run: Situation, own: Nested) -> Nested:
 RULES: dict[str, Callable[[Situation, Nested], Nested]] = {
     rule.__name__.replace("_", " "): rule
     for rule in (
-        view_size, batch_size, length, moving_average, shrinking, resnet, own_teacher, patch_teacher,
-        closed_forms, first_stages, convnet, small_views, middle,
+        view_size, batch_size, full_batch, length, moving_average, shrinking, resnet, own_teacher,
+        patch_teacher, closed_forms, first_stages, convnet, small_views, middle,
     )
 }  # fmt: skip

@@ -37,7 +37,7 @@ def noun_of(way: str, ways: Mapping[str, Iterable[str]]) -> str:
 
     >>> ways = {"well": ["A1"], "level1": ["a", "b"], "level2": ["a/Slide 1"], "subfolder": ["a/Slide 1/x"]}
     >>> [noun_of(way, ways) for way in ways]
-    ['well', 'folder of level 1', 'slide', 'sample']
+    ['well', 'top folder', 'slide', 'sample']
     """
     kind = way.rstrip("0123456789")
     if kind in ("subfolder", "level", "group"):
@@ -47,4 +47,7 @@ def noun_of(way: str, ways: Mapping[str, Iterable[str]]) -> str:
             return word
     if way == "subfolder":
         return "folder" if SAMPLE in ways else SAMPLE
-    return way if kind == way else f"{kind.replace('level', 'folder')} of level {way.removeprefix(kind)}"
+    if kind == way or kind not in ("level", "group"):
+        return way
+    noun, level = kind.replace("level", "folder"), int(way.removeprefix(kind))
+    return f"top {noun}" if level == 1 else "sub-" * (level - 2) + f"sub{noun}"

@@ -6,7 +6,7 @@ from pathlib import Path, PureWindowsPath
 
 import numpy as np
 
-from stopgrad._utils.progress import phase
+from stopgrad._utils.progress import call_images, phase
 from stopgrad.data.decoding.decode import UnreadableImage
 from stopgrad.data.files.caches.file_checks import Checks, read_cache, write_cache
 from stopgrad.data.files.storage import exact_stamp, resolved
@@ -53,6 +53,7 @@ def find_objects(
         why = "all lie outside their images" if any(own.outside for own in found.values()) else "it has none"
         raise UsageError(f"--objects {settings.objects}: no object in these images; {why}")
     objects = Objects(scenes, sources, distinct, settings.window or _window(distinct, scenes))
+    call_images("object")
     forms, sides = index.checks.forms.copy(), np.full(len(objects), objects.size)
     forms[list(distinct)] = objects.forms
     checks = Checks(sides, sides.copy())
