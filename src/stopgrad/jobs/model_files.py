@@ -19,10 +19,10 @@ from stopgrad._utils.files import whole_file, write_text
 from stopgrad.classifiers.cascade import Gate
 from stopgrad.classifiers.earlier import undisclosed
 from stopgrad.classifiers.model import Model
-from stopgrad.classifiers.space import LOCAL
 from stopgrad.data.labels.tracking.choices import Choices
 from stopgrad.errors import UsageError, first_line
 from stopgrad.jobs.model_metadata import ModelMetadata
+from stopgrad.migrations.classifiers import complete_metadata, thumbnails_in
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.stored.formats import CLASSIFIER, KEY
 
@@ -53,19 +53,17 @@ class SavedModel(NamedTuple):
             raise UsageError(f"{path}: no such classifier; stopgrad classify saves one when it has labels")
         try:
             with safe_open(path, "pt") as file:
-                about = json.loads(file.metadata()["stopgrad"])
+                about = complete_metadata(json.loads(file.metadata()["stopgrad"]))
                 CLASSIFIER.check(about[KEY], path)
                 tensors = {name: file.get_tensor(name).clone() for name in Model.TENSORS}
-                tested = None if about.get("tested") is None else int(about["tested"])
-                model = Model(about["classes"], tested, float(about.get("locality", LOCAL)), **tensors)
+                tested = None if about["tested"] is None else int(about["tested"])
+                model = Model(about["classes"], tested, float(about["locality"]), **tensors)
                 gate = None
-                if about.get("cascade"):
+                if about["cascade"]:
                     gate = Gate(*(file.get_tensor(f"gate.{name}").clone() for name in Gate._fields))
-            metadata = ModelMetadata(**about.get("purpose", {}))
-            exact, examples = about.get("exact", True), dict(about.get("examples", {}))
-            saved = cls(
-                model, metadata, about["encoder"], gate, exact, examples, about.get("cautious", False)
-            )
+            metadata = ModelMetadata(**about["purpose"])
+            exact, examples = about["exact"], thumbnails_in(about)
+            saved = cls(model, metadata, about["encoder"], gate, exact, examples, about["cautious"])
         except UsageError:
             raise
         except (SafetensorError, KeyError, TypeError, ValueError) as error:

@@ -10,6 +10,7 @@ from stopgrad.errors import UsageError
 from stopgrad.jobs.finetuning.delivery import checksum_of_run
 from stopgrad.methods.catalog import CATALOG
 from stopgrad.methods.citations import NETWORKS, Citations
+from stopgrad.migrations.finetuning import checksum_of_teacher
 from stopgrad.networks.adapted import parse_name
 from stopgrad.networks.hub import HUB
 from stopgrad.networks.patches import PATCHES
@@ -87,7 +88,7 @@ class Provenance:
 
     def _teacher(self, run: Run) -> str:
         about = run.summary.get("finetuned") or {}
-        checksum = about.get("teacher") or about.get("asked", {}).get("RUN")
+        checksum = checksum_of_teacher(about)
         for place in (run.folder.teacher_run, Path(about.get("from", "")), *run.path.parent.glob("*/")):
             with suppress(OSError):
                 if checksum and checksum_of_run(place) == checksum:

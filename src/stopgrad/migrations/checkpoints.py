@@ -14,6 +14,9 @@ def migrate_checkpoint(content: dict[str, Any], version: int, source: object) ->
     content = content | {"settings": migrate_settings(content["settings"], source)}
     if version < 4 and "optimizer" in content:  # these entries came without a new version
         content |= _counters(content) | {"learner": _with_initial_network(content["learner"])}
+    if "optimizer" in content:  # so did these, later
+        added: dict[str, Any] = {"attributes": {}, "parts": 1, "scaler": {}, "callbacks": {}}
+        content = added | content
     if version < 7:  # SIGReg's count of steps
         content["learner"] = {
             re.sub(r"^steps\.", "distance.", key): w for key, w in content["learner"].items()

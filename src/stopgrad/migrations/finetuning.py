@@ -1,12 +1,20 @@
-"""Take up an old fine-tuning that was stopped while it put its teacher in the network's place.
+"""Read an old fine-tuning, also one that was stopped while it put its teacher in the network's place.
 
 Its release wrote the network's summary first, built the new run beside it, and swapped the two folders.
 """
 
 import shutil
+from collections.abc import Mapping
+from typing import Any
 
 from stopgrad.labels.places import Places
 from stopgrad.stored.run import Run, RunFolder
+
+
+def checksum_of_teacher(about: Mapping[str, Any]) -> str | None:
+    """Return the checksum of a fine-tuning's teacher. Earlier releases kept only that of the named run."""
+    checksum: str | None = about.get("teacher") or about.get("asked", {}).get("RUN")
+    return checksum
 
 
 def take_up_delivery(folder: RunFolder) -> None:

@@ -97,7 +97,7 @@ def run(
         settings, again = _for_work(settings, again, read_yaml(folder.config).get("work"))
     settings, checkpoint = _where_to_resume(folder, settings, resume)
     if checkpoint is not None:
-        check_given(checkpoint.get("callbacks", {}), callbacks)
+        check_given(checkpoint["callbacks"], callbacks)
     if settings.has_start and folder.config.exists() and folder.start.exists():
         start: Start | None = saved_start(folder.start)
     else:

@@ -76,7 +76,7 @@ def build_trainer(
         assert folder is not None
         _restore(state, monitor, folder, checkpoint)
         for callback in first:
-            callback.load_state_dict(checkpoint.get("callbacks", {}))
+            callback.load_state_dict(checkpoint["callbacks"])
     taught = _prepare_teacher(session, fresh and not only_speed)
     progress = Progress(state.length.last or settings.epochs * len(batches), done=state.step)
     step = Step(

@@ -104,7 +104,7 @@ class TrainState:
         self.plateau, self.length = Plateau(**content["plateau"]), Length(**content["length"])
         self.before = content["before"]
         restore_weights(self.bare_learner, content["learner"], "--resume")
-        restore_attributes(self.bare_learner, content.get("attributes", {}), self.device)
+        restore_attributes(self.bare_learner, content["attributes"], self.device)
         if content["optimizer"] is not None:
             self.optimizer.load_state_dict(content["optimizer"])
         if self.probe_optimizer is not None and (probe := self.bare_probe) is not None:
@@ -113,6 +113,6 @@ class TrainState:
         torch.set_rng_state(content["rng"]["cpu"])
         if self.device.type != "cpu" and self.device.type in content["rng"]:
             getattr(torch, self.device.type).set_rng_state(content["rng"][self.device.type], self.device)
-        self.parts = max(self.parts, content.get("parts", 1))
-        if self.scaler is not None and content.get("scaler"):
+        self.parts = max(self.parts, content["parts"])
+        if self.scaler is not None and content["scaler"]:
             self.scaler.load_state_dict(content["scaler"])

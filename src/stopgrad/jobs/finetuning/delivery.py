@@ -15,6 +15,7 @@ from stopgrad._utils.files import JsonObject, remove_leftovers, to_json, write_t
 from stopgrad.errors import UsageError
 from stopgrad.labels.places import Places
 from stopgrad.labels.sharing import back_up
+from stopgrad.migrations.finetuning import checksum_of_teacher
 from stopgrad.runs.copying import VECTORS, copy_between
 from stopgrad.runs.lineage import FILE as LINEAGE
 from stopgrad.runs.whereabouts import images_of, keep_images, links_for_copy
@@ -47,7 +48,7 @@ def keep_teacher(folder: RunFolder, teacher: RunFolder) -> None:
 def find_teacher(folder: RunFolder, named: Path, about: JsonObject) -> RunFolder:
     """Return the teacher of an unfinished run, or its spare. ``about`` is that of the training set."""
     for place in (named, folder.teacher_run, Path(about["from"]), spare_teacher(folder).path):
-        if checksum_of_run(place) == about.get("teacher", about["asked"]["RUN"]):
+        if checksum_of_run(place) == checksum_of_teacher(about):
             return RunFolder(place)
     raise UsageError(f"--resume: {folder.path} needs its teacher, {about['from']}; name that run")
 

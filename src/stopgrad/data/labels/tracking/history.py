@@ -20,6 +20,7 @@ from stopgrad._utils.locks import file_lock
 from stopgrad.data.labels.tracking.choices import Choices
 from stopgrad.data.labels.tracking.content import Fingerprint, Status
 from stopgrad.errors import UsageError
+from stopgrad.migrations.histories import complete_confirmed, complete_record
 from stopgrad.stored.answers import Entry
 from stopgrad.stored.formats import CONFIRMED, KEY, RECORD, Format
 
@@ -96,21 +97,23 @@ class History:
         """Read a hidden folder, which need not exist; `UsageError` if a file is damaged or too new."""
         history = cls()
         if (folder / _RECORD).is_file():
-            with _opened(folder / _RECORD, RECORD) as content:
+            with _opened(folder / _RECORD, RECORD) as stored:
+                content = complete_record(stored)
                 for key, (name, status, *hashes) in content["images"].items():
                     history.images[key] = Fingerprint(name, Status(*status), *hashes)
                 history.names, history.labels = dict(content["names"]), dict(content["labels"])
                 history.unclear, history.origin = set(content["unclear"]), Origin(**content["origin"])
-                history.class_order = list(content.get("class_order", ()))
+                history.class_order = list(content["class_order"])
                 history.choices = Choices(**content["choices"]) if "choices" in content else None
                 history.renamed = dict(content.get("renamed", {}))
-                earlier = content.get("earlier_classes", history.labels.values())
+                earlier = content["earlier_classes"]
                 history.earlier_classes = {name for name in earlier if not _NUMBER.fullmatch(name)}
         if (folder / _CONFIRMED).is_file():
-            with _opened(folder / _CONFIRMED, CONFIRMED) as content:
+            with _opened(folder / _CONFIRMED, CONFIRMED) as stored:
+                content = complete_confirmed(stored)
                 history.confirmed = {key: Entry(*entry) for key, entry in content["labels"].items()}
-                history.disputed = {key: Entry(*entry) for key, entry in content.get("disputed", {}).items()}
-                history.steps = content.get("steps")
+                history.disputed = {key: Entry(*entry) for key, entry in content["disputed"].items()}
+                history.steps = content["steps"]
         return history
 
     def bind(self, key: str, image: Fingerprint | None) -> None:
