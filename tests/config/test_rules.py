@@ -59,10 +59,11 @@ def test_a_users_method_is_trained_as_it_says_with_the_recipe_of_ours(work, reci
 
 
 @pytest.mark.parametrize(("images", "batch"), [(15, 4), (63, 16), (64, 64), (100, 64)])
-def test_one_core_lowers_its_batch_only_if_the_images_do_not_fill_it(images, batch):
+@pytest.mark.parametrize("recipe", ["one-core", "samples"])
+def test_a_batch_is_lowered_only_if_the_images_do_not_fill_it(recipe, images, batch):
     facts = Facts(Machine("cpu"), Survey(images, 5, 32, 32, None), arrangement=Arrangement())
-    assert resolve({**FOLDER, "recipe": "one-core"}, facts).batch_size == batch
-    assert resolve({**FOLDER, "recipe": "one-core", "batch_size": 48}, facts).batch_size == 48
+    assert resolve({**FOLDER, "recipe": recipe}, facts).batch_size == batch
+    assert resolve({**FOLDER, "recipe": recipe, "batch_size": 48}, facts).batch_size == 48
 
 
 def test_each_value_names_the_layer_that_has_won():

@@ -227,6 +227,7 @@ OF_SAMPLES: dict[str, Any] = {
     "epochs": 50,
     "batch_size": 64,
     "evaluation": {"every": 5},
+    "rules": ("full batch",),
 }
 
 # What release 0.5 called one-core. Its runs and the stored table of methods name it.
