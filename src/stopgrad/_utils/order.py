@@ -80,9 +80,16 @@ def ambiguous_index(what: str) -> UsageError:
     )
 
 
-def check_order(what: str, ids: Sequence[str], advice: str, numbers: bool = False) -> None:
-    """Raise `UsageError` unless a folder's ``ids`` are also sorted as `Path` objects, and by ``numbers``."""
-    for key in (_by_parts, _by_numbers) if numbers else (_by_parts,):
+def check_order(what: str, ids: Sequence[str], advice: str, values: Sequence[Any] | None = None) -> None:
+    """Raise `UsageError` if a folder's ``ids`` are not in the order of sorted `Path` objects.
+
+    With ``values``, the order of their numbers counts too, but only if an image would get another value.
+    """
+    for key in (_by_parts,) if values is None else (_by_parts, _by_numbers):
+        if values is not None:
+            rows = sorted(range(len(ids)), key=[*map(key, ids)].__getitem__)
+            if [values[row] for row in rows] == list(values):
+                continue
         for at, (first, second) in enumerate(pairwise(map(key, ids))):
             if second < first:
                 raise UsageError(

@@ -147,7 +147,7 @@ def by_position(what: str, given: Any, images: Any, ids: Sequence[str], root: Pl
             if has_index(images) or shuffles_rows(given.index) or may_name_files:
                 raise ambiguous_index(what)
         elif len(values) == len(ids) and images is None and root is not None and not is_region(ids[0]):
-            check_order(what, ids, "give a mapping from the names of the files", numbers=True)
+            check_order(what, ids, "give a mapping from the names of the files", values)
     if len(values) != len(ids):
         raise UsageError(
             f"{what}: got {len(values):,} for {len(ids):,} images; give a value or None for each of the "
