@@ -1,12 +1,15 @@
 """An editor saves the table while the page goes on: both keep their rows."""
 
 import json
+import os
+import time
 from pathlib import Path
 
 import numpy as np
 import pytest
 
 from stopgrad.classifiers.labels import CHOSEN, RANDOM, RESERVED, Entry
+from stopgrad.data.labels.tracking.history import History
 from stopgrad.data.labels.tracking.table import Table
 from stopgrad.data.sources import DataSettings, load_all
 from stopgrad.errors import UsageError
@@ -219,3 +222,25 @@ def test_a_command_does_not_use_the_half_of_a_table_that_an_editor_has_saved_so_
 
     monkeypatch.setattr(Table, "_sheet", finished_meanwhile)
     assert len(record.top.read().lines) == 3
+
+
+@pytest.mark.parametrize("moment", [(Table, "write"), (History, "save"), (os, "fsync")])
+def test_the_page_does_not_replace_what_an_editor_saves_at_the_same_time(page, moment, monkeypatch):
+    copy, real = read(FILE), getattr(*moment)
+    with monkeypatch.context() as patch:
+        patch.setattr(*moment, lambda *given, **named: save(copy, n2="d") or real(*given, **named))
+        with pytest.raises(UsageError, match="Not saved: another program has just saved"):
+            answer(page, 5, "b")
+    assert now(page) == "aadaa....."
+    answer(page, 5, "b")
+    assert now(page) == now(opened(FILE)) == "aadaab...."
+
+
+def test_the_page_waits_for_an_editor_that_has_emptied_the_file_to_write_it(monkeypatch):
+    FILE.write_text(text := "id,label\n0.png,a\n1.png,b\n2.png,b\n")
+    page = opened(FILE, writing=True)
+    page.read()
+    with FILE.open("w") as editor:
+        monkeypatch.setattr(time, "sleep", lambda _: print(text, end="", file=editor, flush=True))
+        answer(page, 5, "b")
+    assert now(page) == "abb..b...."

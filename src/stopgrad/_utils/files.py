@@ -21,10 +21,11 @@ JsonObject = Mapping[str, Any]
 
 
 @contextmanager
-def whole_file(path: Path) -> Iterator[Path]:
+def whole_file(path: Path, check: Callable[[], None] | None = None) -> Iterator[Path]:
     """Yield a temporary path beside ``path``. On success, sync that file and rename it to ``path``.
 
-    A crash or a kill at any moment leaves either the old file or the new one.
+    A crash or a kill at any moment leaves either the old file or the new one. ``check`` is called just before
+    the renaming, and keeps the old file if it raises an error.
     """
     path.parent.mkdir(parents=True, exist_ok=True)
     temporary = path.with_name(f".{path.name}.{os.getpid()}.tmp{path.suffix}")
@@ -32,6 +33,8 @@ def whole_file(path: Path) -> Iterator[Path]:
         yield temporary
         with temporary.open("rb+") as file:
             os.fsync(file.fileno())
+        if check is not None:
+            check()
         replace_file(temporary, path)
         _sync_folder(path.parent)
     except OSError as error:
@@ -139,9 +142,9 @@ def _is_running(pid: str) -> bool:
     return bool(psutil.pid_exists(int(pid)))
 
 
-def write_text(path: Path, text: str) -> None:
-    """Write a text file whole or not at all."""
-    with whole_file(path) as temporary:
+def write_text(path: Path, text: str, check: Callable[[], None] | None = None) -> None:
+    """Write a text file whole or not at all; see `whole_file`."""
+    with whole_file(path, check) as temporary:
         temporary.write_text(text, encoding="utf-8", errors="backslashreplace", newline="\n")
 
 

@@ -46,6 +46,8 @@ BEFORE_LABELLING = 500
 """Most images of an unknown table that are read before a person can label. `classify` reads the rest."""
 READINGS = 3
 """How often a table is read if it changes meanwhile."""
+REFILL = 2.0
+"""Seconds to wait for a table that has become empty. Most editors empty a file before they write it."""
 
 
 class Conflict(UsageError):
@@ -151,6 +153,8 @@ class Table:
         self._to_read = BEFORE_LABELLING if scope.writing else None
         self._is_first_reading = True
         self._stored: list[bytes] = []
+        self._was_filled = False
+        self._begun_with = b""  # the file that a change builds on
         self._last: tuple[Stamp | None, Said] | None = None
         self._next: tuple[Stamp | None, Said] | None = None  # what a change has made of it, if that is known
 
@@ -181,6 +185,7 @@ class Table:
                 if keeps:
                     self._keep(said)
                 self._stored = [table, *map(self._bytes_of, files_in(self.folder))]
+                self._was_filled |= bool(table)
             self._last = stamp, said
             break
         return said
@@ -193,7 +198,9 @@ class Table:
         """Context for `write`, with the table as it is now. No other writer comes in between."""
         try:
             with locked(self.folder):
-                is_current = self._stored == list(map(self._bytes_of, [self.place, *files_in(self.folder)]))
+                self._await_editor()
+                table = self._begun_with = self._bytes_of(self.place)
+                is_current = self._stored == [table, *map(self._bytes_of, files_in(self.folder))]
                 yield self._last[1] if self._last and is_current else self._read()
         except ReadFailure:
             raise
@@ -204,6 +211,17 @@ class Table:
             ) from error
         finally:
             self._last, self._next = self._next, None
+
+    def _await_editor(self) -> None:
+        end = time.monotonic() + REFILL
+        while self._was_filled and exists(self.place) and is_new(self.place) and time.monotonic() < end:
+            time.sleep(0.02)
+        self._was_filled = not is_new(self.place)
+
+    def _check_unchanged(self) -> None:
+        """Refuse to replace what an editor, which takes no lock, has saved since `changing` began."""
+        if self._bytes_of(self.place) != self._begun_with:
+            raise UsageError(f"Not saved: another program has just saved {self.place}. Try again.")
 
     def leave_as_it_is(self) -> None:
         """Say, within `changing`, that nothing was changed. The table then need not be parsed again."""
@@ -257,7 +275,8 @@ class Table:
         # In this order, a kill leaves no line without its image, and confirms nothing that was not saved.
         history.save(self.folder)
         real = Path(os.path.realpath(str(self.place)))  # replacing a link would leave its target behind
-        write_text(real, text := csv_text(sheet.cells, sheet.separator))
+        write_text(real, text := csv_text(sheet.cells, sheet.separator), self._check_unchanged)
+        self._was_filled = True
         history.save_confirmed(self.folder)
         if only_adds:
             self._go_on_with(said, changes, list(step), text)
