@@ -1,12 +1,14 @@
 import copy
 import datetime
 import random
+from functools import cache
 from itertools import cycle, product
 
 import pytest
 import torch
 import yaml
 
+from stopgrad.config import inspection
 from stopgrad.config.parse import assignment, merge, read_yaml
 from stopgrad.config.recipes import RECIPES
 from stopgrad.config.resolve import resolve
@@ -41,7 +43,9 @@ def test_sentence_is_the_catalogues_up_to_the_recipe(method):
     assert settings.projector.final_bn == CATALOG[method].projector.final_bn
 
 
-def test_every_recipe_serves_every_method():
+def test_every_recipe_serves_every_method(monkeypatch):
+    for name in ("survey", "_arrangement"):  # the images stay
+        monkeypatch.setattr(inspection, name, cache(getattr(inspection, name)))
     for recipe in RECIPES.keys() - {"photographs", "continue"}:  # tests/config/test_defaults.py has these
         for method in CATALOG:
             settings = resolve({"method": method, "recipe": recipe})
