@@ -181,7 +181,7 @@ def whole_run(session: Session) -> dict[str, Any]:
 
 def section(line: Line, peer: dict[str, Any]) -> str:
     """Return the tables of one method."""
-    _, seeds, _, _, knn, linear, _, minutes = shown.cells(line)
+    seeds, knn, linear, minutes = map(shown.cells(line).get, ("seeds", "kNN, %", "linear, %", "minutes"))
     if peer["rate"] != line.rate:
         return f"## {shown.NAMES[line.name]}\n\nlightly ran with another learning rate. Run it again.\n"
     accuracies = [

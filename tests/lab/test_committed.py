@@ -148,7 +148,7 @@ def test_the_table_of_methods_is_what_the_committed_store_gives(page, committed)
     (images,) = committed.images_of(try_rate) - {committed.images}
     own_splits = {"data": {"rules": OWN_SPLIT_RULES}}
     table = Comparison.on(replace(SCALES["photographs"], images=images, changes=own_splits))
-    stored = [dict(zip(shown.HEAD, shown.cells(line), strict=True)) for line in table.lines(committed)]
+    stored = [shown.cells(line) for line in table.lines(committed)]
     printed = table_of(page)
     assert printed == [{column: row[column] for column in printed[0]} for row in stored]
 

@@ -169,10 +169,16 @@ def test_a_failed_seed_is_never_left_out_of_a_mean(store):
     for name, own in finished.items():
         store.put(jobs[name].trial, Result(own), 1.0)
     rate = f"{table.rates[1]:g}"
-    byol, simsiam, raft = (shown.cells(line_of(table, store, name)) for name in ("byol", "simsiam", "raft"))
-    assert byol == ("BYOL", "2", rate, "-", "40.0 ± 28.3", "70.0 ± 0.0", "26", "40")
-    assert simsiam == ("SimSiam", "1 of 2", rate, "-", "60.0", "70.0", "50", "40")
-    assert raft[3:] == ("-", "-", "-", "-", "-")
+    byol, simsiam, raft = (
+        [cell for cell in shown.cells(line_of(table, store, name)).values() if cell != "-"]
+        for name in ("byol", "simsiam", "raft")
+    )
+    assert byol == ["BYOL", "2", rate, "40.0 ± 28.3", "70.0 ± 0.0", "40"]
+    assert simsiam == ["SimSiam", "1 of 2", rate, "60.0", "70.0", "40"]
+    assert raft == ["RAFT", "2", rate]
+    assert (
+        "BYOL, SimSiam have test scores only with the solved layer" in tables.unscored(table.lines(store))[0]
+    )
     assert tables.failures(table.lines(store)) == [
         "BYOL collapsed with seed 2, which is in its mean.",
         "RAFT diverged with seed 2.",
@@ -186,7 +192,7 @@ def test_the_minutes_are_those_of_the_first_seed(elsewhere, warned, store):
     for job in table.long_runs(store).values():
         minutes, hardware = (20.0, "fast") if job.name == elsewhere else (40.0, "slow")
         store.put(job.trial, Result({"minutes": minutes}), 1.0, hardware=hardware)
-    assert shown.cells(line_of(table, store, "byol"))[-1] == "40"
+    assert shown.cells(line_of(table, store, "byol"))["minutes"] == "40"
     assert bool(shown.processors(table.lines(store))) == warned
 
 
@@ -197,7 +203,9 @@ def test_uneven_classes_and_copies_do_not_flatter(store):
     numbers |= {"copies.exact": 16.0, "copies.near": 1.0, "copies.of": 200.0}
     jobs = {job.name: job for job in table.long_runs(store).values()}
     store.put(jobs["byol, seed 1"].trial, Result(numbers), 1.0)
-    assert shown.cells(line_of(table, store, "byol"))[4:6] == ("50.0", "55.0")
+    cells = shown.cells(line_of(table, store, "byol"))
+    assert (cells["solved layer: kNN, %"], cells["solved layer: linear, %"]) == ("50.0", "55.0")
+    assert (cells["kNN, %"], cells["linear, %"]) == ("-", "-")
     uneven, copies = tables.cautions(table.lines(store), {})
     assert "balanced" in uneven
     assert "17 of 200" in copies
@@ -240,7 +248,8 @@ def test_the_command_trains_prints_and_repeats_nothing(reproduce, ran, folder, m
 
     moved = folder.rename(folder.with_name("moved"))
     again = reproduce(*(moved if word == folder else word for word in command))
-    assert len(ran) == 4
+    assert len(ran) == 4 + 2  # with the scores of the two long runs
+    assert trained["effective_rank"] != trained["solved_effective_rank"]
     assert f"{100 * trained['knn']['mean']:.1f}" in again.out
     assert "The test images are few" in again.out
     assert "for changed settings: epochs=2" in again.out

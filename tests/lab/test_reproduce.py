@@ -84,3 +84,22 @@ def test_the_plan_names_what_would_run_and_older_trials_wait_for_the_flag(reprod
     assert "made 1 of them; --repeat-older" in reproduce("tian2021-integral")[1]
     assert len(said("--plan", "--repeat-older")["to_run"]) == 1
     assert (said("--repeat-older")["ran"], len(ran)) == (1, 3)
+
+
+@pytest.mark.parametrize("plan", [(), ("--plan",)])
+@pytest.mark.parametrize(
+    ("change", "said"),
+    [
+        ("method=idea.py:method", "stopgrad sweep --method FILE.py:NAME"),
+        ("method=simsiam", "its own methods"),
+        ("views=idea.py:views", "imports no code"),
+        ("predictor.kind=idea.py:Gate", "imports no code"),
+        ("terms=[idea.py:spread]", "imports no code"),
+        ("encoder={name: resnet-s, last_layer: solved}", "encoder.last_layer=trained"),
+        ("epoch=2", "epochs"),
+    ],
+)
+def test_a_claim_is_never_trained_with_another_method_than_was_asked(reproduce, ran, change, said, plan):
+    ended = reproduce("tian2021-fig2", "--scale", "photographs", "--set", change, *plan)
+    assert (ended.status, ran, ended.err.count("\n")) == (2, [], 1)
+    assert said in ended.err

@@ -23,6 +23,8 @@ from stopgrad.errors import UsageError
 from stopgrad.lab.ledger import executors
 from stopgrad.lab.ledger.schema import Result
 from stopgrad.lab.sweeps import tables
+from stopgrad.networks.convnets import WIDTHS
+from stopgrad.stored.run import Run, RunFolder
 
 from ..data.few_digits import few_held_out
 
@@ -314,6 +316,42 @@ def test_a_trial_is_the_run_of_pretrain(tmp_path, monkeypatch):
     assert [row["knn"]["mean"] for row in result.rows] == expected
     assert weights_of(result.runs["byol, seed 1"]) == weights_of(alone.run)
     assert "BYOL" in Path(result.files["figure"]).read_text("utf-8")
+
+
+@pytest.mark.usefixtures("ran", "quick_probes")
+@pytest.mark.parametrize("model", ["convnet-64", "resnet-s"])
+def test_the_table_scores_what_the_method_trained_and_the_solved_layer_apart(model, tmp_path, monkeypatch):
+    monkeypatch.setitem(WIDTHS, "convnet-64", (8, 16, 16, 16))
+    encoder = {"name": model, "first_layer": "whitened", "last_layer": "solved"}
+    own = {**TINY, "encoder": encoder, "evaluation": TINY["evaluation"] | {"calibrated": True}}
+    sweep = partial(sg.sweep, {"name": "digits", "limit": 48}, "byol", seeds=1, **own)
+    with few_held_out(48):
+        result = sweep(out=tmp_path / "out")
+        with monkeypatch.context() as patched:
+            patched.setattr("stopgrad.training.session.solve_encoder", lambda *_: None)
+            never_solved = sweep(out=tmp_path / "plain")
+        solved, plain = (Run(Path(one.runs["byol, seed 1"])).summary for one in (result, never_solved))
+        for row, name in zip(result.rows, ("trained", "untrained"), strict=True):
+            for measure in ("knn", "linear_probe"):
+                assert row[measure]["mean"] == plain[name][f"{measure}_balanced"]
+                assert row[f"solved_{measure}"]["mean"] == solved[name][f"{measure}_balanced"]
+            assert row["quality"]["mean"] == pytest.approx(plain[name]["quality"], abs=1e-3)
+            assert row["quality"]["mean"] != pytest.approx(row["solved_quality"]["mean"], abs=1e-2)
+        rank = result.rows[0]["effective_rank"]["mean"]
+        assert rank == pytest.approx(plain["h"]["effective_rank"], 1e-3) != solved["h"]["effective_rank"]
+        for kind, name in (("markdown", "solved layer: kNN"), ("latex", "solved layer: kNN"),
+                           ("csv", "solved_knn"), ("trials", "solved.knn")):  # fmt: skip
+            assert name in Path(result.files[kind]).read_text("utf-8")
+        # as an earlier release has stored it
+        for file in (tmp_path / "out/trials").glob("*.json"):
+            if "scores.score" in file.read_text("utf-8"):
+                file.unlink()
+        RunFolder(Path(result.runs["byol, seed 1"])).trained_layer.unlink(missing_ok=True)
+        again = sweep(out=tmp_path / "out")
+    is_lost = model == "resnet-s"
+    assert (again["ran"], again.rows[0]["knn"]) == (0, None if is_lost else result.rows[0]["knn"])
+    assert again.rows[0]["solved_knn"] == result.rows[0]["solved_knn"]
+    assert any("only with the solved layer" in note for note in again["notes"]) == is_lost
 
 
 def weights_of(run):

@@ -154,6 +154,8 @@ def reproduce(
         words = ["list", "all", "headlines", "table", "merge", "pack"]
         raise unknown("reproduce", strangers[0], [*words, *MAIN_TABLES, *EXPERIMENTS])
     chosen = [EXPERIMENTS[name] for name in dict.fromkeys(names)]
+    if there is not None and there.changes:
+        _check_changes(chosen, there)
 
     from stopgrad._utils.progress import display
     from stopgrad.lab.ledger import runner
@@ -307,6 +309,20 @@ def _continued(
             "another --store"
         )
     return chosen
+
+
+def _check_changes(experiments: "list[Experiment]", scale: "Scale") -> None:
+    """Raise `UsageError` for wrong settings, and for those that would let a rule judge another encoder."""
+    from stopgrad.config.resolve import resolve
+
+    for experiment in (own for own in experiments if own.trains):
+        arm = experiment.arms[0].changes if experiment.arms else {}
+        base = scale.base(experiment.paper, experiment.id)
+        if resolve({**base, "method": arm.get("method", "byol")}).encoder.last_layer == "solved":
+            raise UsageError(
+                f"{experiment.id}: is about what a method trains, but these settings solve the last layer "
+                "afterwards; add --set encoder.last_layer=trained"
+            )
 
 
 def _merge(folders: list[Path], store: Path | None, as_json: bool) -> None:

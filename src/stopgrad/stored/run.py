@@ -60,6 +60,7 @@ class RunFolder:
     rescues = _Inside("rescues.json")
     start = _Inside("start.safetensors")
     best = _Inside("checkpoints/best.safetensors")
+    trained_layer = _Inside("checkpoints/trained-layer.safetensors")
     exported = _Inside("exported")
     evaluation = _Inside("evaluation.npz")
     features = _Inside("cached-features")

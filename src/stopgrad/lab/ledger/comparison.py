@@ -13,14 +13,14 @@ from stopgrad.config.parse import merge
 from stopgrad.config.recipes import ONE_CORE, RECIPES
 from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import RunSettings
-from stopgrad.errors import UsageError
 from stopgrad.lab.ledger import sweep
 from stopgrad.lab.ledger.control import STILL
 from stopgrad.lab.ledger.runner import Job
 from stopgrad.lab.ledger.scale import Scale
 from stopgrad.lab.ledger.schema import Result, Trial
+from stopgrad.lab.ledger.scores import UNTRAINED
 from stopgrad.lab.ledger.store import TrialStore
-from stopgrad.lab.ledger.sweep import UNTRAINED, Sweep, Variant
+from stopgrad.lab.ledger.sweep import Sweep, Variant
 
 RECIPE, FIRST_RECIPE = ONE_CORE, "one-core-0.5"
 """Stored trials name a recipe without its values. So other values need a migration of the trials."""
@@ -116,8 +116,6 @@ class Comparison:
         Raises:
             UsageError: for wrong changes.
         """
-        if "method" in scale.changes:
-            raise UsageError("--set method: the table has its own methods")
         is_first = scale.changes.get("recipe") == FIRST_RECIPE
         recipe, more = (FIRST_RECIPE, {"precision": "fp32"}) if is_first else (RECIPE, SET_UP)
         own = {"recipe": recipe, "epochs": _epochs(recipe, scale.images), "threads": 1, **more}
@@ -152,6 +150,10 @@ class Comparison:
         """
         *methods, untrained = self._sweep(self._tried(store), planned).variants
         return Sweep([untrained, *methods]).jobs()
+
+    def scoring(self, store: TrialStore) -> dict[str, Job]:
+        """Return the jobs that score the finished long runs without their solved layer."""
+        return self._sweep(self._tried(store)).scoring(store)
 
     def lines(self, store: TrialStore) -> list[Line]:
         """Return the lines of the table, from the finished trials."""

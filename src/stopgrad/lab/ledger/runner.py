@@ -91,6 +91,11 @@ class Finished:
         folders = {name: store.run_of(record) for name, record in records.items() if record is not None}
         return {name: str(folder) for name, folder in folders.items() if folder is not None}
 
+    def with_failures(self, scoring: "Finished") -> "Finished":
+        """Return these trials with those that have failed to score them. The others are not worth a word."""
+        failed = {i: tried for i, tried in scoring.attempts.items() if tried.error is not None}
+        return self | Finished({i: scoring.jobs[i] for i in failed}, set(), failed)
+
     def __or__(self, later: "Finished") -> "Finished":
         return Finished(
             self.jobs | later.jobs,
@@ -210,6 +215,7 @@ def run(
     repeat_older: bool = False,
     check: Callable[[], None] | None = None,
     deadline: float = math.inf,
+    title: str = "Running trials",
 ) -> Finished:
     """Run the trials that are not in the store, and store each one as soon as it ends.
 
@@ -224,6 +230,7 @@ def run(
         repeat_older: also run the stored trials that other source code or another environment made.
         check: called before trials start. Its error ends the work, as an interrupt does.
         deadline: the `time.monotonic` after which no trial starts. Those that have started run to their end.
+        title: of the progress bar.
 
     Raises:
         UsageError: for a number of trials below 1, an unknown executor, or one that is not installed.
@@ -237,7 +244,7 @@ def run(
         return done
     waiting, running = list(seconds), dict[Future[Attempt], tuple[str, Trial]]()
     with (
-        phase("Running trials", sum(seconds.values())) as progress,
+        phase(title, sum(seconds.values())) as progress,
         start_workers(min(at_once, len(waiting))) as workers,
     ):
         progress.show(f"0 of {len(seconds)} trials")

@@ -19,10 +19,12 @@ from typing import Any, Final
 
 from pydantic import ValidationError
 
+from stopgrad._utils.own_names import is_reference
 from stopgrad._utils.progress import warn
 from stopgrad.config.layers import section
 from stopgrad.config.messages import describe
-from stopgrad.config.parse import merge
+from stopgrad.config.own_code import OPEN
+from stopgrad.config.parse import leaves, merge
 from stopgrad.config.recipes import AS_PUBLISHED, for_data, recipe_on
 from stopgrad.data.finding.folder_index import index_folder
 from stopgrad.data.parts import held_out_count
@@ -127,12 +129,19 @@ class Scale:
         """Return the scale with other settings of its runs. Those below ``linear`` change its protocols.
 
         Raises:
-            UsageError: for a wrong change of the protocols, or a setting that has its own flag.
+            UsageError: for a wrong change of the protocols, a setting that has its own flag, another
+                method, or the user's code.
         """
         changes = dict(changes)
         linear, data = changes.pop("linear", {}), changes.get("data", {})
         if "seed" in changes or not isinstance(data, dict) or {"name", "dir"} & data.keys():
             raise UsageError("--set: choose seeds and images with --seeds, --scale and --data-dir")
+        own = [path for path, value in leaves(changes).items() if _is_code(path, value)]
+        if "method" in changes or own:
+            raise UsageError(
+                f"--set {'method' if 'method' in changes else own[0]}: each experiment has its own methods, "
+                "and imports no code; for yours, use stopgrad sweep --method FILE.py:NAME"
+            )
         if not isinstance(linear, dict) or (linear and not self.protocols):
             raise UsageError("--set linear: needs a full scale, and the form linear.epochs=2")
         if "fit" in linear:
@@ -259,6 +268,15 @@ class Scale:
             f"--data-dir {self.dir}: has changed while the trials ran; undo the change and repeat the "
             "command to go on, or else all trials start anew"
         )
+
+
+def _is_code(path: str, value: Any) -> bool:
+    """Whether a setting names the user's code. The names of weights and encoders may look the same."""
+    is_open = path.partition(".")[0] in (*OPEN, "terms") and path.rpartition(".")[2] not in (
+        "weights",
+        "name",
+    )
+    return is_open and any(map(is_reference, value if isinstance(value, list) else [value]))
 
 
 def without_classes(folder: Path) -> UsageError:

@@ -99,7 +99,7 @@ class Trial:
         images: describes the images if they are the user's own folder, see `Scale.found`.
         folder: where a training writes its run, or continues it. None: a temporary folder.
         linear: the fields of the `Protocol` that measures ``linear_probe``. None: our own probe.
-        files: path of a setting that names a file -> the digest that stands for it in the `spec`.
+        files: path of a setting, or an argument, that names files -> what stands for it in the `spec`.
         code: the user's own parts that its settings name, see `stopgrad.lab.ledger.own_code`.
     """
 
@@ -143,7 +143,7 @@ class Trial:
             spec, part = self._origin.spec, "settings" if self.function is None else "arguments"
             return {**spec, part: {**spec[part], "seed": self.arguments["seed"]}}
         if self.function is not None:
-            arguments = {name: _anywhere(value) for name, value in self.arguments.items()}
+            arguments = {name: self.files.get(name) or _anywhere(own) for name, own in self.arguments.items()}
             spec = {"kind": self.kind, "function": name_of(self.function), "arguments": arguments}
             used = {spec["function"]}
         else:

@@ -6,10 +6,8 @@ from itertools import product
 from typing import Any
 
 from stopgrad.lab.ledger.runner import Job
+from stopgrad.lab.ledger.scores import jobs_of, with_scores
 from stopgrad.lab.ledger.store import Record, TrialStore
-
-UNTRAINED, START = BASELINES = "untrained", "start"
-"""The lines of a table that show the encoder before training, with random and with pretrained weights."""
 
 
 @dataclass(frozen=True)
@@ -63,10 +61,20 @@ class Sweep:
         seeded = [pair for variant in self.variants for pair in variant.jobs.items()]
         return {job.trial.identity: job for _, job in sorted(seeded, key=lambda pair: pair[0])}
 
+    def scoring(self, store: TrialStore) -> dict[str, Job]:
+        """Return the jobs that score the encoders of the finished trials, by `Trial.identity`."""
+        finished = ((job, record) for job in self.jobs().values() if (record := store.get(job.trial)))
+        jobs = [own for job, record in finished for own in jobs_of(job, record, store).values()]
+        return {job.trial.identity: job for job in jobs}
+
     def lines(self, store: TrialStore) -> list[Line]:
-        """Return a line for each variant, from the trials that are finished."""
+        """Return a line for each variant, from the trials that are finished, `with_scores`."""
         lines = []
         for own in self.variants:
-            records = {seed: record for seed, job in own.jobs.items() if (record := store.get(job.trial))}
+            records = {
+                seed: with_scores(job, record, store)
+                for seed, job in own.jobs.items()
+                if (record := store.get(job.trial))
+            }
             lines.append(Line(own.method, own.values, records, len(own.jobs) - len(records)))
         return lines

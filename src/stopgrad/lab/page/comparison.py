@@ -4,44 +4,57 @@ from collections.abc import Sequence
 from dataclasses import asdict
 from typing import Any
 
-from stopgrad.lab.ledger.comparison import METHODS, REFERENCES, RIVALS, UNTRAINED, Line
+from stopgrad.lab.ledger.comparison import METHODS, POINT_IMAGES, REFERENCES, RIVALS, Line
+from stopgrad.lab.ledger.scores import SOLVED, UNTRAINED
 from stopgrad.lab.ledger.statistics import summarise
 from stopgrad.lab.page import traces
 from stopgrad.lab.sweeps.tables import NAMES
 from stopgrad.theory.figures import style
 
 COLOURS = traces.colours((*METHODS, *RIVALS)) | dict(zip(REFERENCES, (style.INK, style.GREY), strict=True))
-HEAD = ("method", "seeds", "rate", "features", "kNN, %", "linear, %", "rank", "minutes")
-MEASURES = {
-    "features": "features",
+ALWAYS = ("method", "seeds", "rate", "minutes")
+"""The columns that are shown even if they are empty."""
+OF_ENCODER = {
     "knn": "knn",
     "linear_probe": "linear_probe",
     "effective_rank": "h.effective_rank",
-    "minutes": "minutes",
     "knn_balanced": "knn_balanced",
     "linear_probe_balanced": "linear_probe_balanced",
 }
+MEASURES = {
+    **{name: name for name in ("features", "minutes", "validation_knn")},
+    **OF_ENCODER,
+    **{f"solved_{name}": SOLVED + number for name, number in OF_ENCODER.items()},
+}
 """Name in JSON -> the number of a trial."""
 LEGEND = (
-    "Accuracies are on test images, as the mean and standard deviation over the seeds. The rate is the "
-    "learning rate, the rank is the effective rank of the embeddings, and the minutes are those of the first "
-    "seed's training, by the clock. A run uses a second core if there are two for each job."
+    "Accuracies are the mean and standard deviation over the seeds, on test images. The validation kNN has "
+    f"at most {POINT_IMAGES:,} labels. The rate is the learning rate, the rank is the effective rank of the "
+    "embeddings, and the minutes are those of the first seed's training, by the clock. A run uses a second "
+    "core if there are two for each job."
 )
 
 
-def cells(line: Line) -> tuple[str, ...]:
-    """Return a line of the table, in the order of `HEAD`."""
+def cells(line: Line) -> dict[str, str]:
+    """Return a line of the table, by the headings of its columns."""
+
+    def accuracy(name: str) -> str:
+        return _percent(_values(line, f"{name}_balanced") or _values(line, name))
+
     wanted = len(line.records) + line.missing
-    return (
-        NAMES[line.name],
-        f"{len(line.records)} of {wanted}" if line.missing else str(wanted),
-        "-" if line.rate is None else f"{line.rate:g}",
-        _mean(_values(line, "features")),
-        _percent(_values(line, "knn_balanced") or _values(line, "knn")),
-        _percent(_values(line, "linear_probe_balanced") or _values(line, "linear_probe")),
-        _mean(_values(line, "effective_rank")),
-        "-" if line.name == UNTRAINED else _mean(_values(line, "minutes")[:1]),
-    )
+    return {
+        "method": NAMES[line.name],
+        "seeds": f"{len(line.records)} of {wanted}" if line.missing else str(wanted),
+        "rate": "-" if line.rate is None else f"{line.rate:g}",
+        "features": _mean(_values(line, "features")),
+        "kNN, %": accuracy("knn"),
+        "linear, %": accuracy("linear_probe"),
+        "validation kNN, %": _percent(_values(line, "validation_knn")),
+        "rank": _mean(_values(line, "effective_rank")),
+        "solved layer: kNN, %": accuracy("solved_knn"),
+        "solved layer: linear, %": accuracy("solved_linear_probe"),
+        "minutes": "-" if line.name == UNTRAINED else _mean(_values(line, "minutes")[:1]),
+    }
 
 
 def edges(lines: Sequence[Line]) -> list[str]:
@@ -84,7 +97,7 @@ def picture(lines: Sequence[Line]) -> style.Sketch:
         if line.name == UNTRAINED:
             continue
         traces.draw(figure, curve(line), NAMES[line.name], COLOURS[line.name])
-    style.axes(figure, "images seen", "kNN accuracy on a sample of the validation images, %")
+    style.axes(figure, "images seen", "kNN accuracy on a sample of the validation images, as trained, %")
     return figure
 
 
@@ -102,7 +115,9 @@ def curve(line: Line) -> traces.Band:
 
 def _values(line: Line, measure: str) -> list[float]:
     """Return a measure of each seed; none if a seed lacks it, because the mean of the rest would flatter."""
-    if measure == "minutes" and any(own.result.numbers.get("diverged") for own in line.records.values()):
+    if measure in ("minutes", "validation_knn") and any(
+        own.result.numbers.get("diverged") for own in line.records.values()
+    ):
         return []  # it ended early
     return line.numbers(MEASURES[measure])
 

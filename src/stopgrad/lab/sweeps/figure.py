@@ -6,8 +6,9 @@ from itertools import cycle
 import numpy as np
 
 from stopgrad.config.parse import text_of
+from stopgrad.lab.ledger.scores import BASELINES
 from stopgrad.lab.ledger.statistics import student
-from stopgrad.lab.ledger.sweep import BASELINES, Line
+from stopgrad.lab.ledger.sweep import Line
 from stopgrad.lab.sweeps.tables import MEASURES, Table, name_of, title_of, values_of
 from stopgrad.theory.figures import style
 

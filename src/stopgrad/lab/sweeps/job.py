@@ -1,6 +1,7 @@
 """`stopgrad sweep`: train a grid of methods, settings and seeds, and end in a table."""
 
 from collections.abc import Mapping, Sequence
+from functools import partial
 from html import escape
 from pathlib import Path
 from typing import Any
@@ -20,6 +21,7 @@ from stopgrad.jobs.inputs import changes_of, job
 from stopgrad.lab.figures import check_suffix, write_figure
 from stopgrad.lab.ledger import runner, timing
 from stopgrad.lab.ledger.executors import executor_named, trials_on_cores
+from stopgrad.lab.ledger.scores import SCORING
 from stopgrad.lab.ledger.store import TrialStore
 from stopgrad.lab.sweeps import tables
 from stopgrad.lab.sweeps.figure import picture
@@ -36,7 +38,7 @@ class SweepResult(TableResult):
     Attributes:
         rows: for each line its ``method``, the ``values`` that vary, its ``seeds``, and for each measure the
             ``mean``, the ``std``, and the ``low`` and ``high`` end of the 95 % interval. Accuracies are
-            fractions.
+            fractions. A measure describes the encoder as trained, unless its name begins with ``solved_``.
         differences: the same for the first method ``minus`` each of the others, seed by seed.
         files: the paths of the tables and of the figure.
         runs: name of a trial -> the folder of its run.
@@ -150,12 +152,15 @@ def sweep(
         if plan:
             return SweepResult(timing.plan_of(done, grid.steps, store, executor, at_once))
         store.folder.mkdir(parents=True, exist_ok=True)
-        done = runner.run(
-            trials, store, at_once=at_once, executor=executor, repeat_older=repeat_older,
-            check=grid.files.check, deadline=deadline,
+        run = partial(
+            runner.run, store=store, at_once=at_once, executor=executor, repeat_older=repeat_older,
+            check=grid.files.check,
         )  # fmt: skip
+        done = run(trials, deadline=deadline)
+        done = done.with_failures(run(grid.sweep.scoring(store), title=SCORING))
     table = tables.Table.with_baselines(grid.sweep.lines(store))
-    notes = [set_up, *tables.cautions(table.lines, grid.found.read), *tables.failures(table.lines)]
+    notes = [set_up, *tables.cautions(table.lines, grid.found.read)]
+    notes += [*tables.failures(table.lines), *tables.unscored(table.lines)]
     if differing := grid.further_differences():
         notes.append(f"The lines also differ in their defaults of {', '.join(differing)}.")
     if changed := grid.changed_parts():

@@ -10,10 +10,11 @@ from typing import Any, NamedTuple
 from stopgrad._utils.files import whole_file, write_text
 from stopgrad.config.parse import text_of
 from stopgrad.jobs.tables import write_table
-from stopgrad.lab.ledger.schema import Result, canonical
+from stopgrad.lab.ledger.schema import Result
+from stopgrad.lab.ledger.scores import BASELINES, BEFORE_TRAINING, SOLVED, START, UNTRAINED, before_training
 from stopgrad.lab.ledger.statistics import student
 from stopgrad.lab.ledger.store import Record, TrialStore
-from stopgrad.lab.ledger.sweep import BASELINES, START, UNTRAINED, Line
+from stopgrad.lab.ledger.sweep import Line
 from stopgrad.report import cautions as of_a_run
 from stopgrad.stored.formats import KEY
 
@@ -28,8 +29,6 @@ NAMES = {
     "supervised": "supervised",
     UNTRAINED: "untrained",
 }
-BEFORE_TRAINING = ("data", "encoder", "evaluation", "view_size", "views", "view_scale")
-"""The settings on which the measures of an untrained encoder depend."""
 
 
 class Measure(NamedTuple):
@@ -41,29 +40,29 @@ class Measure(NamedTuple):
     digits: int = 1
 
 
-def _of_trained(*names: str) -> tuple[str, ...]:
-    """A run may export its starting weights if they are better, but a sweep compares what was trained."""
-    return tuple(f"{prefix}{name}" for prefix in ("trained.", "") for name in names)
-
-
 MEASURES = {
-    "knn": Measure("kNN, %", _of_trained("knn_balanced", "knn")),
-    "linear_probe": Measure("linear, %", _of_trained("linear_probe_balanced", "linear_probe")),
-    "validation_knn": Measure("validation kNN, %", ()),
-    "quality": Measure("quality, bits", _of_trained("quality"), 1, 2),
+    "knn": Measure("kNN, %", ("knn_balanced", "knn")),
+    "linear_probe": Measure("linear, %", ("linear_probe_balanced", "linear_probe")),
+    "validation_knn": Measure("validation kNN, %", ("validation_knn",)),
+    "quality": Measure("quality, bits", ("quality",), 1, 2),
     "effective_rank": Measure("rank", ("h.effective_rank",), 1, 1),
+}
+MEASURES |= {
+    f"solved_{name}": own._replace(
+        title=f"solved layer: {own.title}", numbers=tuple(SOLVED + number for number in own.numbers)
+    )
+    for name, own in MEASURES.items()
+    if name in ("knn", "linear_probe", "quality")
 }
 
 
 def values_of(line: Line, measure: str) -> list[float]:
     """Return one of the `MEASURES` of each finished seed; none if a seed lacks it or has diverged."""
-    records = line.records.values()
-    if any(record.result.numbers.get("diverged") for record in records):
-        return []
-    if measure != "validation_knn":
-        return line.numbers(*MEASURES[measure].numbers)
-    last = [(record.result.series.get("knn") or [None])[-1] for record in records]
-    return [] if None in last else last
+    return [] if _has_diverged(line) else line.numbers(*MEASURES[measure].numbers)
+
+
+def _has_diverged(line: Line) -> bool:
+    return any(record.result.numbers.get("diverged") for record in line.records.values())
 
 
 def title_of(line: Line) -> str:
@@ -88,9 +87,7 @@ class Table:
         groups: dict[str, list[Line]] = {}
         for line in lines:
             for record in list(line.records.values())[:1]:
-                seen = {name: record.spec["settings"][name] for name in BEFORE_TRAINING}
-                seen["evaluation"] = {**seen["evaluation"], "every": None}
-                groups.setdefault(canonical([record.spec.get("images"), seen]), []).append(line)
+                groups.setdefault(before_training(record.spec), []).append(line)
         found = [(group[0], own) for group in groups.values() if (own := _baseline(group))]
         if len({name_of(own.name, own.values) for _, own in found}) < len(found):  # defaults make them differ
             found = [
@@ -107,7 +104,7 @@ class Table:
     def measures(self) -> list[str]:
         """The `MEASURES` that are shown. The quality stands in for the accuracies if there are no labels."""
         known = [name for name in MEASURES if any(values_of(line, name) for line in self.lines)]
-        return [name for name in known if name != "quality" or "knn" not in known]
+        return [name for name in known if not (name.endswith("quality") and {"knn", "solved_knn"} & {*known})]
 
     def cells(self) -> list[list[str]]:
         """Return the heading and the rows as text."""
@@ -163,11 +160,12 @@ class Table:
         said = (
             "Each number is the mean over the seeds, with half the width of its 95 % interval (Student's t)."
         )
-        if "knn" in self.measures:
+        if {"knn", "solved_knn"} & {*self.measures}:
             said += " kNN and linear are accuracies on test images. Choose settings by the validation kNN."
-        if "quality" in self.measures:
+        if {"quality", "solved_quality"} & {*self.measures}:
             said += " The images have no labels, so the quality of the features stands in for an accuracy."
-        return f"{said} The rank is the effective rank of the features."
+        said += " The rank is the effective rank of the features."
+        return " ".join([said, *about_solved(self.lines), *_about_untrained(self.lines)])
 
     def rows(self) -> list[dict[str, Any]]:
         """Return the lines for JSON. Accuracies are fractions."""
@@ -258,10 +256,52 @@ def failures(lines: Sequence[Line]) -> list[str]:
     return sentences
 
 
+def about_solved(lines: Sequence[Line]) -> list[str]:
+    """Return the sentences that tell the two encoders of a run apart, if any has a solved last layer."""
+    if not any(line.numbers(f"{SOLVED}knn", f"{SOLVED}quality") for line in lines):
+        return []
+    return [
+        'In the columns "solved layer", the last layer was replaced after the training by the closed form of '
+        "linear BYOL, whatever the method is, unless the run had collapsed. The runs export that encoder. "
+        "All other columns describe the encoder as the method has trained it."
+    ]
+
+
+def _about_untrained(lines: Sequence[Line]) -> list[str]:
+    """Return a sentence if the untrained encoder has taken anything from the images."""
+    specs = [record.spec for line in lines if line.name == UNTRAINED for record in line.records.values()]
+    own = [
+        spec["settings"] for spec in specs if spec.get("settings", {}).get("evaluation", {}).get("calibrated")
+    ]
+    if not own:
+        return []
+    first = "" if own[0]["encoder"]["first_layer"] == "random" else "its first layer and "
+    return [
+        f"The untrained encoder is the one that the first step gets: {first}the statistics of any batch "
+        "normalisation are taken from the images."
+    ]
+
+
+def unscored(lines: Sequence[Line]) -> list[str]:
+    """Return a sentence about the lines that are known only with their solved layer."""
+    solved = [line for line in lines if line.numbers(f"{SOLVED}knn", f"{SOLVED}quality")]
+    names = [
+        title_of(line) for line in solved if not line.numbers("knn", "quality") and not _has_diverged(line)
+    ]
+    if not names:
+        return []
+    return [
+        f"The stored trials of {', '.join(dict.fromkeys(names))} have test scores only with the solved "
+        "layer, because their encoders were not kept as trained. If an earlier version has made them, "
+        "--repeat-older trains them again."
+    ]
+
+
 def cautions(lines: Sequence[Line], read: dict[str, Any]) -> list[str]:
     """Return sentences on the test images: uneven classes, copies, too few. ``read`` describes the splits."""
     finished = (record.result.numbers for line in lines for record in line.records.values())
-    scored = next((numbers for numbers in finished if "knn" in numbers), None)
+    plain = ({name.removeprefix(SOLVED): value for name, value in own.items()} for own in finished)
+    scored = next((numbers for numbers in plain if "knn" in numbers), None)
     if scored is None:
         return []
     copies = {kind: int(scored.get(f"copies.{kind}", 0)) for kind in ("exact", "near", "of")}

@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 
 from stopgrad.diagnostics.diagnosis import COLLAPSES
+from stopgrad.runs.as_trained import keep_trained_layer
 from stopgrad.training.session import Session
 from stopgrad.training.trainer import Callback, Trainer
 
@@ -14,5 +15,10 @@ class SolveLastLayer(Callback):
     session: Session
 
     def on_epoch_end(self, trainer: Trainer) -> None:
-        if trainer.global_step == trainer.total and trainer.monitor.verdict().verdict not in COLLAPSES:
+        if trainer.global_step < trainer.total or trainer.settings.encoder.last_layer != "solved":
+            return
+        if trainer.folder is not None and trainer.fabric.is_global_zero:
+            trainer.folder.trained_layer.parent.mkdir(exist_ok=True)
+            keep_trained_layer(trainer.learner.encoder, trainer.folder)
+        if trainer.monitor.verdict().verdict not in COLLAPSES:
             self.session.solve(trainer.learner)
