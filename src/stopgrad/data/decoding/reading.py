@@ -110,9 +110,9 @@ class Reading(Frozen):
             return True
         return self.count not in (1, 3) or self.bands not in (None, (1, 2, 3))
 
-    def files_of(self, path: str) -> list[str]:
-        """Return the files that the image ``path`` is read from."""
-        return (channel_paths(path, self.channel_files) if self.channel_files else None) or [path]
+    def files_of(self, path: str, root: str = "") -> list[str]:
+        """Return the files that the image ``path`` is read from. Relative paths begin at ``root``."""
+        return (channel_paths(path, self.channel_files, root) if self.channel_files else None) or [path]
 
     def spans_of(self, dtype: str) -> Spans | None:
         """Return the range for images of a number type; None if each has its own."""

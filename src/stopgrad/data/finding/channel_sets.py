@@ -6,12 +6,12 @@ from collections import Counter, defaultdict
 from dataclasses import replace
 from itertools import islice
 
-from stopgrad.data.decoding.channel_names import channel_paths
+from stopgrad.data.decoding.channel_names import channel_paths, without_identifier
 from stopgrad.data.decoding.formats.channel_files import joined_shape
 from stopgrad.data.decoding.formats.raster import Form
 from stopgrad.data.files.stores import Files
 from stopgrad.data.finding.folder_index import FolderIndex
-from stopgrad.data.labels.folders.folder_layout import Tree
+from stopgrad.data.labels.folders.folder_layout import Tree, is_called_mask
 from stopgrad.data.settings import DataSettings
 from stopgrad.data.skipped import Skipped
 from stopgrad.data.usual_names import some
@@ -28,6 +28,8 @@ _CHANNEL = re.compile(
     rf"(?:^|(?<=[ _.-]))(?:{'|'.join(_NAMES)})(?=[ ._-]|sk\d)",
     re.IGNORECASE,
 )
+_PREVIEW = re.compile(r"_thumb[^_/]*$", re.IGNORECASE)
+"""ImageXpress keeps a small copy beside each file."""
 _FOLDERS, _FILES = 20, 200
 """So many folders, and files in each, are searched for channels."""
 
@@ -36,9 +38,9 @@ def suggested_channels(tree: Tree) -> list[str]:
     """Return a note if most files of a folder seem to be channels, as on a plate."""
     for names in islice(tree.values(), _FOLDERS):
         pictures, first = defaultdict[tuple[str, str], dict[str, str]](dict), list(islice(names, _FILES))
-        for name in first:
-            for match in list(_CHANNEL.finditer(name))[-1:]:  # an earlier one may be a well, such as B02
-                pictures[name[: match.start()], name[match.end() :]][match[0]] = name
+        for name, plain in zip(first, map(without_identifier, first), strict=True):
+            for match in list(_CHANNEL.finditer(plain))[-1:]:  # an earlier one may be a well, such as B02
+                pictures[plain[: match.start()], plain[match.end() :]][match[0]] = name
         sets = [own for own in pictures.values() if 1 < len(own) < 16]
         if 2 * sum(map(len, sets)) > len(first):
             files = max(sets, key=len)
@@ -60,10 +62,18 @@ def with_joined_channels(index: FolderIndex, settings: DataSettings) -> FolderIn
         return index
     store, files = index.store, index.checks
     rows = {store.paths[row]: row for row in files.readable.tolist()}
-    sets = {tuple(named): row for path, row in rows.items() if (named := channel_paths(path, channels))}
+    previews = [path for path in rows if path != without_identifier(path) and _PREVIEW.search(path)]
+    for path in previews:
+        del rows[path]
+    sets = {
+        tuple(named): row
+        for path, row in rows.items()
+        if (named := channel_paths(path, channels, store.place))
+    }
     if rows and not sets:
         raise UsageError(f"data.channel_files={','.join(channels)}: no file of {store.place} has such a name")
-    images, skipped = copy.deepcopy(files), []
+    images = copy.deepcopy(files)
+    skipped = [Skipped(f"like {some(previews[:1])}", "thumbnails", len(previews))] if previews else []
     images.height[:] = 0
     types = {
         paths: tuple(Form(*files.forms[rows[path]]).type for path in paths if path in rows) for paths in sets
@@ -83,7 +93,7 @@ def with_joined_channels(index: FolderIndex, settings: DataSettings) -> FolderIn
             images.height[own[0]], images.width[own[0]], images.forms[own[0]] = joined_shape(shapes)
         except ValueError as error:
             skipped.append(Skipped(store.name(any_row), str(error)))
-    if rows:
-        skipped.append(Skipped(f"like {some([min(rows)])}", "not in data.channel_files", len(rows)))
+    if others := [path for path in rows if not (settings.objects and is_called_mask(path))]:
+        skipped.append(Skipped(f"like {some([min(others)])}", "not in data.channel_files", len(others)))
     joined = Files(store.root, store.paths, settings.reading, store.listing)
     return replace(index, store=joined, checks=images, skipped=(*index.skipped, *skipped))

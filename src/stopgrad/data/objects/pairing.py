@@ -9,6 +9,7 @@ from types import ModuleType
 from typing import NamedTuple
 
 from stopgrad._utils.paths import is_url
+from stopgrad.data.decoding.channel_names import without_channel, without_identifier
 from stopgrad.data.files.stores import Files
 from stopgrad.data.finding.folder_files import NO_INPUT
 from stopgrad.data.labels.folders.folder_layout import is_called_mask
@@ -54,7 +55,9 @@ def sources_in(named: str, files: Files, rows: Sequence[int]) -> Sources:
     own = {row: _real(files.open(row)) for row in rows}
     for kind in (kind for kind in FORMATS if kind in found):
         if kind is masks:
-            listed, scenes = _masks_and_scenes(found[kind], own, _real(place), _real(files.place))
+            channels = {_real(path) for row in rows for path in paths_of(files, row)[1:]}
+            listed = [file for file in found[kind] if not channels or _real(file) not in channels]
+            listed, scenes = _masks_and_scenes(listed, own, _real(place), _real(files.place))
         else:
             listed, scenes = found[kind], list(rows)
         paired = _paired(listed, files, scenes)
@@ -114,7 +117,7 @@ def _paired(found: Sequence[Path], files: Files, scenes: Sequence[int]) -> dict[
     """Pair files with scenes by their names, and if these repeat, by their folders."""
     by_name, by_start = defaultdict[str, set[int]](set), defaultdict[str, set[int]](set)
     for scene in scenes:
-        for name in (_plain(Path(path).name) for path in paths_of(files, scene)):
+        for name in map(_plain, _names_of(files, scene)):
             stem = os.path.splitext(name)[0]
             for one in (name, stem, stem.removesuffix(".ome")):
                 by_name[one].add(scene)
@@ -143,6 +146,15 @@ def _paired(found: Sequence[Path], files: Files, scenes: Sequence[int]) -> dict[
             )
         paired[best[0]] = scene
     return paired
+
+
+def _names_of(files: Files, scene: int) -> list[str]:
+    """Return the names of a scene's files, and that of the field if they are its channels."""
+    names = [Path(path).name for path in paths_of(files, scene)]
+    if files.reading and (channels := files.reading.channel_files):
+        whole = without_channel(files.paths[scene], channels).rpartition("/")[2]
+        names += [*map(without_identifier, names), whole]
+    return names
 
 
 def _plain(name: str) -> str:

@@ -54,13 +54,27 @@ class Listing:
             return None
         return Object(url, int(self.size[row]), int(self.version[row]))
 
+    def names_in(self, folder: str) -> Iterator[str]:
+        """Yield the names of the objects directly in a folder, whose URL ends with a slash."""
+        start = folder.removeprefix(self.prefix)
+        for row in range(bisect_left(self.names, start), len(self.names)):
+            if not self.names[row].startswith(start):
+                return
+            if "/" not in (name := self.names[row].removeprefix(start)):
+                yield name
+
     def _announce(self) -> None:
         _listings[:] = [weakref.ref(self), *(other for other in _listings if other() is not None)]
 
 
 def listed(url: str) -> Object | None:
     """Return an object as the latest listing of its folder has it; None if there is none, or it lacks it."""
+    return None if (listing := listing_of(url)) is None else listing.get(url)
+
+
+def listing_of(url: str) -> Listing | None:
+    """Return the latest listing that covers a URL."""
     for reference in _listings:
         if (listing := reference()) is not None and url.startswith(listing.prefix):
-            return listing.get(url)
+            return listing
     return None

@@ -190,7 +190,11 @@ def names_of_images(store: Files, rows: Sequence[int], reading: Reading) -> tupl
     if not (channels := reading.channel_files):
         return paths, rows
     # a row may name any channel, or the image as a whole
-    names = (name for path in paths for name in (*reading.files_of(path), without_channel(path, channels)))
+    names = (
+        name
+        for path in paths
+        for name in (*reading.files_of(path, store.place), without_channel(path, channels))
+    )
     return Texts(names), np.repeat(rows, len(channels) + 1).tolist()
 
 
