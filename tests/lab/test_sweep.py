@@ -219,7 +219,7 @@ def test_own_views_and_their_options_reach_the_workers(made_up):
 
     sg.sweep(method="byol", seeds=1, views=noisy, vary={"views.strength": [0.1, 0.2]}, quiet=True)
     assert [trial.arguments["views"]["strength"] for trial in made_up] == [0.1, 0.2]
-    assert [part.code for part in pickle.loads(made_up[0].code)] == ["noisy"]
+    assert [part.passed.__name__ for part in pickle.loads(made_up[0].code)[0]] == ["noisy"]
 
 
 def test_the_tutorial_shows_the_example():
@@ -231,7 +231,7 @@ def test_the_tutorial_shows_the_example():
 def test_a_worker_gets_the_code_as_it_was_planned(made_up, idea):
     sg.sweep(method="idea.py:method", seeds=1, quiet=True)
     idea(7)
-    (part,) = pickle.loads(made_up[0].code)
+    (part,), _ = pickle.loads(made_up[0].code)
     assert (part.passed(1.0), "sweep_helper" in sys.modules) == (2.0, False)
 
 

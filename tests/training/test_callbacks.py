@@ -105,7 +105,8 @@ def test_a_callback_that_would_not_work_is_refused_before_the_training(members, 
 
 def test_a_logger_gets_settings_rows_and_summary(train, tmp_path):
     logger, settings = CSVLogger(tmp_path, "logs"), []
-    logger.log_hyperparams = settings.append
+    refuse = logger.log_hyperparams  # it has no place for settings, and raises an error
+    logger.log_hyperparams = lambda given: refuse(settings.append(given))
     summary = train(tmp_path / "run", logger=logger, callbacks=Counts())
     with open(logger.experiment.metrics_file_path) as file:
         rows = list(csv.DictReader(file))

@@ -1,5 +1,6 @@
 """Whole runs with a user's own views, on images and on inputs that are no images."""
 
+import shlex
 import sys
 
 import numpy as np
@@ -12,6 +13,7 @@ from torchvision.transforms import v2
 import stopgrad as sg
 from stopgrad.data.own_views import PerView
 from stopgrad.errors import UsageError
+from stopgrad.report.answer import _own_code
 from stopgrad.stored.run import Run, RunFolder
 
 CROP = v2.Compose([v2.RandomResizedCrop(16, (0.5, 1)), v2.ToImage(), v2.ToDtype(torch.float32, scale=True)])
@@ -145,4 +147,5 @@ def test_the_command_takes_views_from_a_file(tmp_path, two_folders, stopgrad, qu
     (tmp_path / "mine.py").unlink()
     assert stopgrad("embed", run, "--out", tmp_path / "vectors.npz").status == 0
     refused = stopgrad("pretrain", "--resume", "--out", run)
-    assert (refused.status, "has your own views as views" in refused.err) == (2, True)
+    assert (refused.status, refused.err.endswith(f"add --set {sets[1]}\n")) == (2, True)
+    assert shlex.split(_own_code(Run(run))) == list(sets[:2])

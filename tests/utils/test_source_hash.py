@@ -1,13 +1,21 @@
 """The hash of a user's code changes with what the code computes, and with nothing else in its file."""
 
 import importlib
+import io
+import logging
+import os
+import subprocess
 import sys
+import threading
 from functools import partial
 
+import numpy as np
 import pytest
+from sklearn.preprocessing import StandardScaler
 from torch import nn
 from torchvision.transforms import v2
 
+from stopgrad._utils import own_functions
 from stopgrad._utils.own import imported
 from stopgrad._utils.source_hash import of_code, source_hash
 
@@ -117,6 +125,7 @@ def hash_of(tmp_path, monkeypatch):
         (".OK", ".GONE"),
         ("Slots(11)", "Slots(12)"),
         ("return 13", "return 14"),
+        ("}, []", "}, [1, 2]"),
     ],
 )
 def test_it_changes_with_anything_that_the_code_uses(old, new, hash_of):
@@ -132,7 +141,6 @@ def test_it_changes_with_anything_that_the_code_uses(old, new, hash_of):
         ("import argparse\n", "import argparse\n\n\n\nimport json\n"),
         ("2.0, 1,", "2.0, 5,"),
         ("resume=False", "resume=True"),
-        ("}, []", "}, [1, 2]"),
         ("z.exp", "z.log"),
         ("(len(z))", "(\n            len( z )\n        )"),
     ],
@@ -169,3 +177,79 @@ def test_objects_and_closures_count_by_their_values_and_weights_count_apart():
         assert first == again != changed
     built = network(0.1)
     assert source_hash(built) == source_hash(built) != source_hash(network(0.1))
+
+
+def hash_in(text, **values):
+    space = {"__name__": "script", **values}
+    exec(text, space)
+    return source_hash(space["term"])
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "BETA = N\ndef term(z):\n    global BETA\n    BETA *= 0.999\n    return BETA * z",
+        "WEIGHTS = [N]\ndef term(z):\n    WEIGHTS.append(0)\n    return WEIGHTS[0] * z",
+        "def make(b):\n    def term(z):\n        nonlocal b\n        b /= 2\n    return term\nterm = make(N)",
+        "def term(z):\n    return term.beta * z\nterm.beta = N",
+        "W1 = N\ndef term(z, i=1):\n    return globals()[f'W{i}'] * z",
+        "import argparse\nA = argparse.Namespace(w1=N)\nterm = lambda z, i=1: getattr(A, f'w{i}')",
+        "scaler = Scaler().fit([[0], [N]])\ndef term(z):\n    return scaler.transform(z)",
+        "STEPS = dict(sorted({1: abs, 2: round}.items(), reverse=N > 1))\nterm = lambda z: [*STEPS.values()]",
+        "import re\nFOUND = re.compile('a' * N).match\nterm = lambda z: FOUND(z)",
+        "import functools\nsoft = functools.cache(lambda z: N * z)\nterm = lambda z: soft(z)",
+        "term = nn.ReLU()\nterm.register_forward_hook(lambda module, z, out: N * out)",
+    ],
+)
+def test_a_value_counts_however_the_code_reaches_or_changes_it(text):
+    first, again, other = (hash_in(text, N=n, Scaler=StandardScaler, nn=nn) for n in (1, 1, 50))
+    assert first == again != other
+
+
+def test_the_state_of_logs_and_generators_and_globals_named_like_attributes_do_not_count(tmp_path):
+    class Writer(io.IOBase):
+        __module__ = "torch.utils.tensorboard"
+
+        def __init__(self, folder):
+            self.folder, self.lock = folder, threading.Lock()
+
+    text = "def term(z):\n    writer.add(log, random, z.data)"
+    first, second = (
+        hash_in(text, writer=Writer(n), log=logging.getLogger("a"), random=np.random.default_rng(), data=n)
+        for n in (1, 2)
+    )
+    assert first == second
+
+
+def test_it_is_the_same_in_another_process(hash_of, tmp_path):
+    here = hash_of('"power": 2}', '"power": 2, "any": {"a", "b", "c", "d"}}')
+    code = (
+        "from stopgrad._utils.own import imported; from stopgrad._utils.source_hash import source_hash;"
+        "print(source_hash(imported('idea.py:Idea', 'predictor')))"
+    )
+    there = subprocess.run(
+        [sys.executable, "-c", code],
+        cwd=tmp_path,
+        env={**os.environ, "PYTHONHASHSEED": "7"},
+        capture_output=True,
+        text=True,
+        check=True,
+    )
+    assert there.stdout.strip() == here
+
+
+def test_an_installed_package_counts_by_its_files_which_are_not_parsed(tmp_path, monkeypatch):
+    monkeypatch.setattr(own_functions, "_definitions", None)
+    monkeypatch.setattr(sys, "dont_write_bytecode", True)
+    hashes = []
+    for at, (result, size) in enumerate([("x", 1), ("x", 1), ("-x", 1), ("x", 2)]):
+        (folder := tmp_path / str(at) / "site-packages").mkdir(parents=True)
+        text = f"class Pipeline:\n    def __call__(self, x):\n        return {result}\n"
+        (folder / "own_library.py").write_text(text)
+        monkeypatch.syspath_prepend(folder)
+        pipeline = importlib.import_module("own_library").Pipeline()
+        pipeline.size = size
+        hashes.append(source_hash(pipeline))
+        del sys.modules["own_library"]
+    assert hashes[0] == hashes[1]
+    assert len(set(hashes)) == 3

@@ -8,13 +8,12 @@ import copy
 import importlib
 import inspect
 import re
-import sys
 import traceback
 from collections.abc import Callable, Collection, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
-from types import FunctionType, MethodType, ModuleType
+from types import FunctionType, MethodType
 from typing import Any, ClassVar, Literal, Self
 
 from pydantic import (
@@ -31,12 +30,15 @@ from torch import nn
 from stopgrad._utils.caller import generators_kept, seed_generators
 from stopgrad._utils.devices import is_out_of_memory
 from stopgrad._utils.frozen import Frozen, refuse_subclasses
+from stopgrad._utils.own_files import run_file
 from stopgrad._utils.own_names import OWN
-from stopgrad._utils.source_hash import source_hash
+from stopgrad._utils.source_hash import of_code, source_hash
 from stopgrad.errors import UsageError, first_line, nearest
 
 _PASSED: dict[str, Callable[..., Any]] = {}
 """The code that callers have passed, by its hash."""
+_TRAINED: set[tuple[str, str]] = set()
+"""The hash of code before and after a training in this process. They differ if it changes its own values."""
 _PACKAGE = str(Path(__file__).parents[1])
 
 
@@ -47,9 +49,9 @@ class Own(Frozen):
 
     kind: Literal["own"] = "own"
     code: str
-    """Name of your class or function. It is recorded, and never imported."""
+    """Name of your class or function, or the FILE.py:NAME that you gave. It is never imported from here."""
     sha256: str
-    """Start of a hash of its source, and of your functions and constants that it uses.
+    """Start of a hash of its source, and of your functions and values that it uses.
 
     After a hyphen follows one of the weights of any module that is built already.
     """
@@ -146,7 +148,16 @@ class Own(Frozen):
         return {} if self.passed is None else self._options_of(self.passed, self.code)[0]
 
     def __str__(self) -> str:
-        return f"{self.code}({', '.join(f'{name}={value!r}' for name, value in self.options.items())})"
+        options = ", ".join(f"{name}={value!r}" for name, value in self.options.items())
+        return f"{self.code.rpartition(':')[2]}({options})"
+
+    def as_it_is_now(self) -> Self:
+        """Return these settings with the present hash. A value that the code uses may have changed."""
+        return (
+            self
+            if self.passed is None
+            else self.model_copy(update={"sha256": self.of(self.passed)["sha256"]})
+        )
 
     def announced(self) -> Self:
         """Let all settings with this hash find the code from now on, in this process."""
@@ -204,6 +215,22 @@ def stand_in(passed: str, stored: str) -> None:
     _PASSED[stored] = _PASSED[passed]
 
 
+@contextmanager
+def changing_itself(parts: Collection[Own]) -> Iterator[None]:
+    """While open, a training runs. What its parts change meanwhile, such as a log, is no change of code."""
+    try:
+        yield
+    finally:
+        for part in parts:
+            with suppress(Exception):  # this must not hide how the training has ended
+                _TRAINED.add((of_code(part.sha256), of_code(part.as_it_is_now().sha256)))
+
+
+def is_same_code(stored: str, passed: str) -> bool:
+    """Whether code with the hash ``passed`` can go on with a training that has the ``stored`` hash."""
+    return of_code(stored) == of_code(passed) or (of_code(stored), of_code(passed)) in _TRAINED
+
+
 def is_code(value: object) -> bool:
     """Whether a setting's value is a user's code. Some of our settings can be called too."""
     return callable(value) and not isinstance(value, Frozen)
@@ -231,27 +258,15 @@ def imported(reference: str, setting: str) -> Any:
     try:
         with generators_kept():  # what it draws, such as first weights, is the same in every command
             seed_generators(0)
-            names = vars(_run(file.resolve()) if place.endswith(".py") else importlib.import_module(place))
+            names = vars(
+                run_file(file.resolve()) if place.endswith(".py") else importlib.import_module(place)
+            )
     except Exception as error:
         raise UsageError(f"{setting} {reference}: failed{_where(error)}") from error
     if name not in names:
         known = [one for one in names if not one.startswith("_")]
         raise UsageError(f"{setting} {reference}: {place} defines no '{name}'{nearest(name, known)}")
     return names[name]
-
-
-def _run(file: Path) -> ModuleType:
-    """Run a file as it is now, never a cached one. As for a script, it can import the files beside it."""
-    module = ModuleType(f"own_{file.stem}")
-    module.__file__ = str(file)
-    if str(file.parent) not in sys.path:
-        sys.path.append(str(file.parent))
-    sys.modules[module.__name__] = module  # dataclasses look there
-    try:
-        exec(compile(file.read_bytes(), str(file), "exec", dont_inherit=True), vars(module))
-    finally:
-        del sys.modules[module.__name__]  # so that cloudpickle sends the code itself to other processes
-    return module
 
 
 def _where(error: Exception) -> str:

@@ -1,50 +1,52 @@
 """A hash of a user's function, class or object, which changes with anything that it computes from.
 
-It covers the source, and the user's other functions, classes and constants that this names. It leaves out
-comments, docstrings, the layout and the rest of the file, so that a script may gain ``resume=True``. Of
-libraries only the names count.
+There is one rule: a function counts with its source, and with the present value of every name in it. An
+object counts with all that a copy of it would get. So comments, docstrings, the layout and the rest of the
+file do not count, and a script may gain ``resume=True``. The code of libraries is not read.
 """
 
-import ast
-import dis
+import copyreg
 import hashlib
-import importlib
-import importlib.util
-import linecache
-import re
+import random
 import sys
 from argparse import Namespace
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from enum import Enum
-from functools import cached_property, partial
-from itertools import pairwise
-from types import CodeType, FunctionType, MethodType, ModuleType, SimpleNamespace
+from functools import cache, cached_property, partial
+from pathlib import Path
+from types import FunctionType, ModuleType, SimpleNamespace
 from typing import Any
 
+import cloudpickle
 import numpy as np
+import torch
 from torch import Tensor, nn
-from torch.distributions import Distribution
 from torch.nn.parameter import is_lazy
 
-LIBRARIES = {"stopgrad", "torch", "torchvision", "numpy", "PIL", *sys.stdlib_module_names}
-"""Packages that are never the user's, also if a part comes straight from one."""
+from stopgrad._utils.own_files import LIBRARIES, is_installed, is_users
+from stopgrad._utils.own_functions import globals_in, late_imports, names_in, source_of
+
 OF_EVERY_MODULE = frozenset(vars(nn.Module()))
-GROWING = {"append", "extend", "add", "update", "clear"}
+DIGITS = 20
+ANY_NAME = {"getattr", "attrgetter", "vars", "globals", "eval", "exec", "__dict__"}
+"""Code that uses one of these can read what it does not name."""
+GENERATORS = (random.Random, np.random.Generator, np.random.RandomState, torch.Generator)
+"""Their state differs in each process, unless they are seeded."""
 
 
 def source_hash(code: object, *more: object) -> str:
-    """Return the first 16 digits of a SHA-256 of ``code``, and of any ``more``.
+    """Return the first digits of a SHA-256 of ``code``, and of any ``more``.
 
     If it has modules with weights, a hash of their values follows after a hyphen.
 
     >>> source_hash(nn.Dropout(0.1)) == source_hash(nn.Dropout(0.1)) != source_hash(nn.Dropout(0.2))
     True
     """
-    package = str(getattr(code.func if isinstance(code, partial) else code, "__module__", ""))
-    reader = _Reader(package.partition(".")[0])
-    text = "".join(map(reader.text, (code, *more))) + reader.of_namespaces()
-    return _digest(text) + (f"-{_digest(reader.text(reader.weights))[:8]}" if reader.weights else "")
+    reader, inner = _Reader(), code.func if isinstance(code, partial) else code
+    text = reader.whole(code, *more)
+    if is_installed(inner) and (package := _package_of(inner)) not in LIBRARIES:  # the user may have built it
+        text += _of_package(sys.modules[package])
+    return _digest(text) + (f"-{reader.text(reader.weights)[:8]}" if reader.weights else "")
 
 
 def of_code(sha256: str) -> str:
@@ -52,201 +54,141 @@ def of_code(sha256: str) -> str:
     return sha256.partition("-")[0]
 
 
-def is_installed(kind: type) -> bool:
-    """Whether a class comes from an installed package."""
-    return _is_in_packages(getattr(sys.modules.get(kind.__module__), "__file__", None))
-
-
-def _is_in_packages(file: object) -> bool:
-    return re.search(r"(site|dist)-packages", str(file)) is not None
+def imported_later(code: object) -> dict[str, ModuleType]:
+    """Return the user's modules that code imports only when it runs, by name."""
+    reader = _Reader()
+    reader.whole(code)
+    return reader.imported
 
 
 def _digest(text: str) -> str:
-    return hashlib.sha256(text.encode()).hexdigest()[:16]
+    return hashlib.sha256(text.encode(errors="backslashreplace")).hexdigest()[:DIGITS]
+
+
+def _package_of(code: object) -> str:
+    return str(getattr(code, "__module__", None)).partition(".")[0]
+
+
+@cache
+def _of_package(module: ModuleType) -> str:
+    files = [file for folder in getattr(module, "__path__", ()) for file in Path(folder).rglob("*.py")]
+    contents = (file.read_bytes() for file in files or [Path(str(module.__file__))])
+    return "".join(sorted(hashlib.sha256(content).hexdigest() for content in contents))
 
 
 class _Reader:
-    """Turns code into a text. ``package`` is the user's, even if it is installed."""
+    """Turns values into texts that are equal in every process."""
 
-    def __init__(self, package: str) -> None:
-        self._package = package
-        self._open: set[int] = set()
-        self._read: set[object] = set()
+    def __init__(self) -> None:
+        self._read: dict[int, tuple[object, str]] = {}  # it holds the values, so that no id is used again
         self._names: set[str] = set()
-        self._namespaces: list[object] = []
+        self._namespaces: list[Mapping[str, Any]] = []
         self.weights: list[Tensor] = []
+        self.imported: dict[str, ModuleType] = {}
 
-    def of_namespaces(self) -> str:
-        """Describe those of a script's arguments that any of the code names, once all of it has been read."""
-        return "".join(self._attributes(space, self._names) for space in self._namespaces)
+    def whole(self, *values: object) -> str:
+        """Describe values, and what their code names of the user's modules and of a script's arguments."""
+        text, before = self.text(values), -1
+        while before < (before := len(self._read)):  # what is read can name more
+            spaces = [self._named(space) for space in list(self._namespaces)]
+        return text + repr(spaces)
 
-    def text(self, value: Any, names: Collection[str] | None = None) -> str:
-        """Describe a value. Of a Python module, only the attributes with these ``names`` count."""
-        if value is None or isinstance(value, str | bytes | int | float | complex):
+    def text(self, value: Any) -> str:
+        """Describe a value. One that contains itself stands there as three dots."""
+        if value is None or type(value) in (str, bytes, bool, int, float, complex):
             return repr(value)
-        if id(value) in self._open:  # it contains itself
-            return "..."
-        self._open.add(id(value))
-        try:
-            return f"({', '.join(self._pieces(value, names))})"
-        finally:
-            self._open.remove(id(value))
+        if id(value) not in self._read:
+            self._read[id(value)] = value, "..."
+            self._read[id(value)] = value, _digest(repr(list(self._pieces(value))))
+        return self._read[id(value)][1]
 
-    def _pieces(self, value: Any, names: Collection[str] | None) -> Iterator[str]:
-        if isinstance(value, np.ndarray) and value.dtype.hasobject:  # its bytes are addresses
-            yield self.text(value.tolist())
-        elif isinstance(value, Tensor | np.ndarray):
-            numbers = value.detach().cpu().double().numpy() if isinstance(value, Tensor) else value
-            yield f"{numbers.shape} {hashlib.sha256(numbers.tobytes()).hexdigest()}"
-        elif isinstance(value, Mapping):
-            yield from sorted(f"{self.text(key)}: {self.text(inner)}" for key, inner in value.items())
+    def _named(self, space: Mapping[str, Any]) -> dict[str, str]:
+        names = space.keys() - {"resume"} if self._names & ANY_NAME else space.keys() & self._names
+        return {name: self.text(space[name]) for name in sorted(names) if not name.startswith("__")}
+
+    def _pieces(self, value: Any) -> Iterator[str]:
+        if isinstance(value, Tensor):
+            numbers = value.detach().cpu().to_dense()
+            numbers = numbers.float() if numbers.dtype == torch.bfloat16 else numbers
+            yield from (str(value.dtype), self.text(numbers.numpy(force=True)))
+        elif isinstance(value, np.ndarray):  # the bytes of objects are their addresses
+            content = self.text(value.tolist()).encode() if value.dtype.hasobject else value.tobytes()
+            yield f"{value.dtype} {value.shape} {hashlib.sha256(content).hexdigest()}"
+        elif type(value) is dict:
+            yield from (f"{self.text(key)}: {self.text(inner)}" for key, inner in value.items())
+        elif type(value) in (list, tuple):
+            yield from map(self.text, value)
         elif isinstance(value, set | frozenset):
             yield from sorted(map(self.text, value))
-        elif isinstance(value, list | tuple):
-            yield from map(self.text, value)
-        elif isinstance(value, partial):
-            yield self.text((value.func, value.args, value.keywords))
-        elif isinstance(value, MethodType):
-            yield self.text((value.__func__, value.__self__))
+        elif isinstance(value, ModuleType | Namespace | SimpleNamespace):
+            is_library = isinstance(value, ModuleType) and not is_users(value)
+            self._namespaces += [] if is_library else [vars(value)]
+            yield vars(value)["__name__"] if is_library else "namespace"
         elif isinstance(value, property | cached_property):
-            yield self.text(value.fget if isinstance(value, property) else value.func)
-        elif isinstance(value, Enum):
-            yield self.text((value.name, value.value))
-        elif isinstance(value, Distribution):
-            yield self.text((type(value), {name: getattr(value, name) for name in value.arg_constraints}))
-        elif isinstance(value, Namespace | SimpleNamespace):
-            self._namespaces += [] if any(value is known for known in self._namespaces) else [value]
-        elif isinstance(value, FunctionType | type) and self._is_users(value):
-            if value not in self._read:
-                self._read.add(value)
-                yield from self._of_class(value) if isinstance(value, type) else self._of_function(value)
-            yield value.__name__
-        elif isinstance(value, ModuleType):
-            yield self._attributes(value, names or ()) if self._is_users(value) else value.__name__
-        elif not isinstance(value, type) and hasattr(value, "__wrapped__"):  # by a library's decorator
-            yield self.text(value.__wrapped__)
-        elif hasattr(value, "__qualname__"):
-            yield str(value.__qualname__)
+            yield self.text((value.fget, value.fset) if isinstance(value, property) else value.func)
+        elif isinstance(value, type):
+            yield from self._of_class(value)
+        elif isinstance(value, FunctionType) and is_users(value):
+            yield from self._of_function(value)
+        elif "__wrapped__" in getattr(value, "__dict__", ()) or isinstance(value, staticmethod | classmethod):
+            yield self.text(value.__wrapped__)  # by a library's decorator
+        elif isinstance(value, FunctionType):
+            yield from (_package_of(value), value.__qualname__, self.text(_cells(value)))
+        elif isinstance(value, nn.Module):
+            yield from self._of_module(value)
         else:
-            yield from self._of_object(value, names)
+            yield from (self.text(type(value)), self.text(_state(value)))
 
     def _of_function(self, function: FunctionType) -> Iterator[str]:
-        code = function.__code__
-        yield _source(function) or _bytecode(code)
-        yield self.text((function.__defaults__, function.__kwdefaults__))
-        steps = [step for inner in _codes(code) for step in dis.get_instructions(inner)]
-        names = {name for inner in _codes(code) for name in inner.co_names}
-        self._names |= names | {step.argval for step in steps if isinstance(step.argval, str)}
-        # what the function itself changes, such as a counter, is not its code
-        changed = {step.argval for step in steps if step.opname in ("STORE_GLOBAL", "STORE_DEREF")}
-        grown = {one.argval for one, then in pairwise(steps) if _is_name(one) and _grows(then)}
-        cells = zip(code.co_freevars, function.__closure__ or (), strict=True)
-        known = {name: cell.cell_contents for name, cell in cells if "empty" not in repr(cell)}
-        used = {step.argval for step in steps if step.opname == "LOAD_GLOBAL"} & function.__globals__.keys()
-        known |= {name: function.__globals__[name] for name in used}
-        known |= {f"import {module.__name__}": module for module in self._imported_in(function, steps)}
-        for name in sorted(known.keys() - changed):
-            if not (name in grown and isinstance(known[name], list | set | dict)):
-                yield f"{name} = {self.text(known[name], names)}"
-
-    def _imported_in(self, function: FunctionType, steps: list[dis.Instruction]) -> Iterator[ModuleType]:
-        """Yield the user's modules that a function imports only when it runs."""
-        for at, step in enumerate(steps):
-            if step.opname == "IMPORT_NAME":
-                level = next(one.argval for one in steps[at - 2 :: -1] if isinstance(one.argval, int))
-                with suppress(ImportError, ValueError):  # the function will say so, or does without
-                    name = importlib.util.resolve_name(
-                        "." * level + step.argval, function.__globals__.get("__package__")
-                    )
-                    spec = importlib.util.find_spec(name.partition(".")[0])
-                    if spec is not None and self._is_users_file(spec.name, spec.origin):
-                        yield importlib.import_module(name)
+        names, known = names_in(function), function.__globals__
+        self._names |= names
+        self._namespaces += [known] if names & {"globals", "eval", "exec"} else []
+        self.imported |= (late := late_imports(function))
+        used = {name: known[name] for name in sorted(globals_in(function) & known.keys()) if name[:2] != "__"}
+        yield source_of(function)
+        yield self.text((function.__defaults__, function.__kwdefaults__, vars(function), _cells(function)))
+        yield self.text((used, late))
 
     def _of_class(self, kind: type) -> Iterator[str]:
-        yield self.text(kind.__bases__)
+        if not is_users(kind):
+            yield f"{_package_of(kind)} {kind.__qualname__}"
+            return
+        yield from (kind.__name__, self.text(kind.__bases__))
         for name, member in sorted(vars(kind).items()):
             if isinstance(member, FunctionType) or not name.startswith(("__", "_abc_", "_backward_cls")):
                 yield f"{name} = {self.text(member)}"
 
-    def _of_object(self, value: object, names: Collection[str] | None) -> Iterator[str]:
-        yield self.text(type(value))
-        if isinstance(value, nn.Module):  # its weights are in the checkpoint
-            tensors = (*value.named_parameters(recurse=False), *value.named_buffers(recurse=False))
-            built = {name: tensor for name, tensor in tensors if not is_lazy(tensor)}
-            self.weights += built.values()
-            yield self.text([(name, tuple(tensor.shape)) for name, tensor in built.items()])
-            yield self.text(list(value.named_children()))
-            yield self._attributes(value, vars(value).keys() - OF_EVERY_MODULE)
-        elif not hasattr(value, "__dict__"):
-            is_own = self._is_users(type(value))  # with slots
-            yield self.text(object.__getstate__(value)) if is_own else re.sub(r"0x\w+", "", repr(value))
-        elif callable(value) or self._is_users(type(value)):
-            yield self._attributes(value, vars(value))
-        else:
-            yield re.sub(r"0x\w+", "", repr(value)) if names is None else self._attributes(value, names)
-
-    def _attributes(self, value: object, names: Collection[str]) -> str:
-        inner = names if isinstance(value, ModuleType) else None
-        return repr(
-            {name: self.text(vars(value)[name], inner) for name in sorted(vars(value).keys() & names)}
-        )
-
-    def _is_users(self, code: FunctionType | type | ModuleType) -> bool:
-        if isinstance(code, FunctionType):
-            space = code.__globals__
-        else:
-            module = code if isinstance(code, ModuleType) else sys.modules.get(code.__module__)
-            space = {} if module is None else vars(module)
-        return self._is_users_file(space.get("__name__"), space.get("__file__"))
-
-    def _is_users_file(self, module: object, file: object) -> bool:
-        package = str(module).partition(".")[0]
-        return package not in LIBRARIES and (package == self._package or not _is_in_packages(file))
+    def _of_module(self, module: nn.Module) -> Iterator[str]:
+        """Describe a network. The values of its weights count apart, since a checkpoint replaces them."""
+        tensors = (*module.named_parameters(recurse=False), *module.named_buffers(recurse=False))
+        built = {name: tensor for name, tensor in tensors if not is_lazy(tensor)}
+        self.weights += built.values()
+        shapes = [(name, tuple(tensor.shape), tensor.requires_grad) for name, tensor in built.items()]
+        hooks = [*module._forward_pre_hooks.values(), *module._forward_hooks.values()]
+        own = {name: one for name, one in vars(module).items() if name not in OF_EVERY_MODULE}
+        yield self.text((type(module), shapes, list(module._modules.items()), hooks, own))
 
 
-def _is_name(step: dis.Instruction) -> bool:
-    return step.opname in ("LOAD_GLOBAL", "LOAD_DEREF")
+def _cells(function: FunctionType) -> list[Any]:
+    """Return the values that a function has taken from those around it."""
+    values = []
+    for cell in function.__closure__ or ():
+        with suppress(ValueError):  # it has no value yet
+            values.append(cell.cell_contents)
+    return values
 
 
-def _grows(step: dis.Instruction) -> bool:
-    return step.opname in ("LOAD_ATTR", "LOAD_METHOD") and step.argval in GROWING
-
-
-def _codes(code: CodeType) -> Iterator[CodeType]:
-    """Yield a code object, and those of the functions and classes in it."""
-    yield code
-    for constant in code.co_consts:
-        if isinstance(constant, CodeType):
-            yield from _codes(constant)
-
-
-def _bytecode(code: CodeType) -> str:
-    """Return what a function does. Unlike its source, this depends on the version of Python."""
-
-    def constant(value: object) -> str:
-        if isinstance(value, frozenset):
-            return repr(sorted(map(repr, value)))
-        return _bytecode(value) if isinstance(value, CodeType) else repr(value)
-
-    return repr((code.co_code, code.co_names, code.co_varnames, [constant(x) for x in code.co_consts]))
-
-
-def _source(function: FunctionType) -> str | None:
-    """Return a function's source; None for a lambda, or if no file has it as it was imported."""
-    code = function.__code__
-    linecache.checkcache(code.co_filename)
-    try:
-        tree = ast.parse("".join(linecache.getlines(code.co_filename)))
-        written = _codes(compile(tree, code.co_filename, "exec", dont_inherit=True))
-    except SyntaxError:
+def _state(value: Any) -> Any:
+    """Return what a copy of an object is made from, or None if it cannot be copied, as an open log."""
+    if isinstance(value, GENERATORS):
         return None
-    same = [
-        one for one in written if one.co_qualname == code.co_qualname and _bytecode(one) == _bytecode(code)
-    ]
-    for node in ast.walk(tree):
-        if isinstance(node, ast.FunctionDef) and same:
-            first = min([node.lineno, *(decorator.lineno for decorator in node.decorator_list)])
-            if (node.name, first) == (code.co_name, same[0].co_firstlineno):
-                node.body = node.body[ast.get_docstring(node) is not None :] or [ast.Pass()]
-                return ast.unparse(node)
-    return None
+    try:
+        if not callable(value) and not is_users(type(value)):
+            cloudpickle.dumps(value)
+        reduce = copyreg.dispatch_table.get(type(value))
+        made = reduce(value) if reduce else value.__reduce_ex__(4)
+    except Exception:  # each library refuses in its own way
+        return dict(value) if isinstance(value, Mapping) else vars(value) if is_users(type(value)) else None
+    if isinstance(made, str):
+        return made
+    return [list(piece) if isinstance(piece, Iterator) else piece for piece in made]

@@ -3,6 +3,7 @@
 Only arguments come here, never the content of a file. So no file can make stopgrad import anything.
 """
 
+import warnings
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
@@ -10,9 +11,8 @@ from typing import Any
 from pydantic import ValidationError
 
 from stopgrad._utils.frozen import Frozen, named, refuse_subclasses
-from stopgrad._utils.own import Own, imported, is_code, stand_in
+from stopgrad._utils.own import Own, imported, is_code, is_same_code, stand_in
 from stopgrad._utils.own_names import OWN, is_reference, own_parts
-from stopgrad._utils.source_hash import of_code
 from stopgrad.config.messages import describe, shortened
 from stopgrad.config.parse import merge, nested
 from stopgrad.config.schema import OPTIONS
@@ -24,6 +24,7 @@ from stopgrad.methods.method import Method
 from stopgrad.methods.own_target import OwnTarget
 from stopgrad.methods.predictors import OwnPredictor
 from stopgrad.methods.terms import Term, by_name
+from stopgrad.migrations.settings import has_first_hash
 
 OPEN: dict[str, type[Own]] = {
     "target": OwnTarget,
@@ -66,11 +67,16 @@ def check_passed(settings: Mapping[str, Any], changes: Mapping[str, Any], source
         if path not in passed:
             is_in_file = is_reference(method) and path != "views"
             how = f"add --method {method}" if is_in_file else "give it again"
+            how = f"add --set {path}={part['code']}" if is_reference(part.get("code")) else how
             raise UsageError(f"{what}, and no file of a run holds code; {how}")
-        if of_code(str(passed[path].get("sha256"))) != of_code(str(part.get("sha256"))):
+        then, now = str(part.get("sha256")), str(passed[path].get("sha256"))
+        name = str(passed[path].get("code"))
+        if has_first_hash(part) and (name == part.get("code") or is_reference(name)):
+            warnings.warn(f"{what}; an earlier stopgrad hashed it, so a change is not noticed", stacklevel=2)
+        elif not is_same_code(then, now):
             raise UsageError(
-                f"{what}, whose code has changed ({part.get('sha256')} then, {passed[path].get('sha256')} "
-                "now); undo the change, or start a new run"
+                f"{what}, whose code has changed ({then} then, {now} now); "
+                "undo the change, or start a new run"
             )
 
 
@@ -81,9 +87,8 @@ def with_hashes_of(stored: Mapping[str, Any], given: Mapping[str, Any]) -> dict[
     """
     passed, same = own_parts(given), dict(given)
     for path, part in own_parts(stored).items():
-        if passed[path]["sha256"] != part["sha256"]:
-            stand_in(passed[path]["sha256"], part["sha256"])
-            same = merge(same, nested(f"{path}.sha256", part["sha256"]))
+        stand_in(passed[path]["sha256"], part["sha256"])
+        same = merge(same, nested(path, {"code": part["code"], "sha256": part["sha256"]}))
     return same
 
 
@@ -121,7 +126,7 @@ def _said(value: Any) -> Any:
     """Return those settings of a part that its author has chosen."""
     if isinstance(value, Own):  # the defaults of its options are part of its code
         chosen = {name: one for name, one in value.options.items() if one != value.defaults.get(name, ...)}
-        return {**value.announced().model_dump(include={"kind", "code", "sha256"}), **chosen}
+        return {**value.as_it_is_now().announced().model_dump(include={"kind", "code", "sha256"}), **chosen}
     if isinstance(value, Frozen):
         return value.model_dump(include={"kind"}) | value.model_dump(exclude_unset=True)
     if isinstance(value, tuple):
@@ -132,16 +137,18 @@ def _said(value: Any) -> Any:
 def _part(kind: type[Own], value: Any, path: str) -> Any:
     """Return the settings of a part if it is code or names a file, and else the value as it is."""
     options: dict[str, Any] = {}
+    source: dict[str, str] = {}
     if isinstance(chosen := named(value), Mapping):
         if "sha256" in chosen and "passed" not in chosen:
             raise UsageError(f"{path}.sha256: is computed from your code, and cannot be set")
         if is_reference(chosen.get("kind")):
             options = {name: one for name, one in chosen.items() if name != "kind"}
             value = imported(chosen["kind"], path)
+            source = {"code": chosen["kind"]}  # suggested commands repeat it
     if not (is_code(value) or isinstance(value, Own) or (isinstance(value, Mapping) and "passed" in value)):
         return {**_said(value), **options} if options and isinstance(value, Frozen) else value
     try:
-        return {**_said(kind.model_validate(kind.accepted(value))), **options}
+        return {**_said(kind.model_validate(kind.accepted(value))), **source, **options}
     except ValidationError as error:
         raise UsageError(f"{path}: {describe(error, kind)}") from None
 

@@ -22,7 +22,7 @@ from stopgrad._utils.own import Own, is_code
 from stopgrad._utils.source_hash import source_hash
 from stopgrad.data.in_memory.normalised import Normalisation, applied_by, stated_by
 from stopgrad.data.in_memory.samples import as_sample
-from stopgrad.data.in_memory.yielded import Yielded, is_input, is_picture, views_in
+from stopgrad.data.in_memory.yielded import Yielded, is_input, is_picture
 from stopgrad.data.parts import Part, SamplePart
 from stopgrad.data.views import Views
 from stopgrad.errors import UsageError
@@ -181,6 +181,11 @@ class CalledViews:
         views: list[Tensor] = []
         while len(views) < count:
             views += [as_tensor(view, isinstance(part, SamplePart)) for view in self._call(source)]
+        if not all(view.isfinite().all() for view in views if view.is_floating_point()):
+            raise UsageError(
+                f"views: {self.settings.code} gives NaN or infinite values for the input {part.name(row)}; "
+                "does it divide by the spread of something constant?"
+            )
         return views
 
     def _call(self, source: Any) -> list[Any]:
@@ -245,6 +250,7 @@ def as_tensor(view: Any, is_sample: bool = False) -> Tensor:
         values = torch.from_numpy(np.array(view))
         is_last = values.ndim == 3 and (is_picture(view) or values.shape[2] < values.shape[0])
         values = values.permute(2, 0, 1) if is_last else values
+    values = values.squeeze(0) if values.ndim == 4 else values  # a batch of one, as from kornia
     return values[None] if values.ndim == 2 else values
 
 
@@ -257,7 +263,7 @@ class FirstViews:
     """
 
     def __init__(self, yielded: Yielded, as_images: bool) -> None:
-        self._given, self._as_images = yielded.dataset, as_images
+        self._yielded, self._given, self._as_images = yielded, yielded.dataset, as_images
         with generators_kept():
             stated = set(applied_by(lambda: self._given[0]) or stated_by(self._given))
         self._undone = stated.pop() if len(stated) == 1 else None
@@ -269,7 +275,7 @@ class FirstViews:
     def __getitem__(self, position: int) -> tuple[Any, Any]:
         with generators_kept():
             seed_generators(position)
-            views, label = views_in(self._given[position])
+            views, label = self._yielded.item(position)
         if not views:
             raise UsageError(f"data: item {position} has no views")
         view = as_tensor(views[0], is_sample=not self._as_images)

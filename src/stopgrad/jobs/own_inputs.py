@@ -43,7 +43,7 @@ def own_inputs(data: Any, views: Any, has_module: bool) -> OwnInputs:
     named = data["name"] if is_settings(data) else data
     items = named.images if isinstance(named, Images) else named
     is_own = is_code(views) or is_reference(views)
-    if (yielded := Yielded.found_in(items)) is None:
+    if (yielded := Yielded.found_in(items, named.column if isinstance(named, Images) else None)) is None:
         has_axes = isinstance(named, Images) and named.axes is not None
         return OwnInputs(data, views, has_module and is_own and not has_axes and not _are_images(items))
     if views is not None:

@@ -7,6 +7,7 @@ from typing import Any
 
 from torch import nn
 
+from stopgrad._utils.own import Own, changing_itself
 from stopgrad._utils.progress import display, phase
 from stopgrad._utils.resize import Fit
 from stopgrad.config import flags
@@ -188,18 +189,21 @@ def pretrain(
             if out is not None
             else new_runs.new_folder(complete.data.name, complete.method, complete.seed)
         )
-        summary = training.run(
-            complete,
-            folder.path,
-            resume=resume,
-            show_progress=not quiet,
-            check=preflight,
-            seconds=seconds,
-            again=again,
-            module=module,
-            callbacks=own,
-            loggers=loggers,
-        )
+        with changing_itself(
+            [one for one in (*complete.own_parts.values(), complete.views) if isinstance(one, Own)]
+        ):
+            summary = training.run(
+                complete,
+                folder.path,
+                resume=resume,
+                show_progress=not quiet,
+                check=preflight,
+                seconds=seconds,
+                again=again,
+                module=module,
+                callbacks=own,
+                loggers=loggers,
+            )
         if summary:
             with phase("Writing the report"):
                 new_runs.write_report(folder)

@@ -13,7 +13,8 @@ import numpy as np
 import torch
 from torch import Tensor, nn
 
-from stopgrad._utils.source_hash import LIBRARIES, OF_EVERY_MODULE, is_installed
+from stopgrad._utils.own_files import LIBRARIES, is_installed
+from stopgrad._utils.source_hash import OF_EVERY_MODULE
 
 SORT = "sort of value"
 """The key that marks a dictionary which stands for something else."""

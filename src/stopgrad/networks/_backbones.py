@@ -68,7 +68,7 @@ def _head_of(module: nn.Module) -> tuple[str, int] | None:
         layers = [one for one in children[name].modules() if isinstance(one, nn.Linear | nn.Conv2d)]
         if not layers:
             continue
-        width = len(layers[-1].weight)
+        width = layers[-1].out_features if isinstance(layers[-1], nn.Linear) else layers[-1].out_channels
         gives_classes = getattr(module, "num_classes", None) != 0 and name in _HEADS
         if gives_classes or (isinstance(layers[-1], nn.Linear) and width < _FEW):
             return name, width

@@ -3,6 +3,7 @@
 import copy
 
 from torch import Tensor, nn
+from torch.nn.parameter import UninitializedBuffer, is_lazy
 
 from stopgrad.errors import UsageError, first_line
 from stopgrad.networks._backbones import vectors_in
@@ -17,11 +18,31 @@ def template_of(model: object) -> nn.Module | None:
     if not isinstance(model, nn.Module):
         raise UsageError("model: a run knows its network; give only your own torch.nn.Module")
     try:
-        template = copy.deepcopy(model).cpu().float()
-    except (RuntimeError, TypeError) as error:
+        template = copy_of(model).cpu().float()
+    except (RuntimeError, TypeError, ValueError) as error:
         raise UsageError(f"model: copy.deepcopy must be able to copy it ({first_line(error)})") from error
     template.register_forward_hook(_as_vectors)
     return template
+
+
+def copy_of(module: nn.Module) -> nn.Module:
+    """Return a deep copy of a module. Torch makes none of the buffers of a lazy layer."""
+    lazy = [buffer for buffer in module.buffers() if is_lazy(buffer)]
+    return copy.deepcopy(module, {id(one): UninitializedBuffer(dtype=one.dtype) for one in lazy})
+
+
+def frozen_parts(module: nn.Module) -> tuple[str, ...]:
+    """Return the names of the parts that the user has both frozen and put into evaluation mode.
+
+    >>> frozen_parts(nn.Sequential(nn.BatchNorm1d(2).requires_grad_(False).eval(), nn.BatchNorm1d(2).eval()))
+    ('0',)
+    """
+    return tuple(
+        name
+        for name, part in module.named_modules()
+        if {weight.requires_grad for weight in part.parameters()} == {False}
+        and not any(inner.training for inner in part.modules())
+    )
 
 
 def name_of(model: nn.Module) -> str:

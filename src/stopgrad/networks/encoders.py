@@ -3,7 +3,6 @@
 Shapes: B batch, C channels, S image side in pixels, D output features (``Encoder.width``).
 """
 
-import copy
 import re
 from typing import Any, Literal, Self, cast
 
@@ -17,7 +16,7 @@ from stopgrad._utils.frozen import Frozen
 from stopgrad._utils.resize import PLAIN, Resize
 from stopgrad.errors import UsageError, first_line, unknown
 from stopgrad.networks import stages
-from stopgrad.networks._given import MODULE, required
+from stopgrad.networks._given import MODULE, copy_of, frozen_parts, required
 from stopgrad.networks.adapted import ADAPTED, Adapted, Source, SourceName, parse_name
 from stopgrad.networks.convnets import WIDTHS, Convnet
 from stopgrad.networks.patches import PATCHES, PatchEncoder
@@ -107,10 +106,19 @@ class Encoder(nn.Module):
         channels: C.
         image_size: S that the encoder was built for.
         width: D.
+        frozen: the names of the parts of a user's network that stay in evaluation mode.
     """
 
+    frozen: tuple[str, ...] = ()
+
     def __init__(
-        self, body: nn.Module, settings: EncoderSettings, channels: int, image_size: int, width: int
+        self,
+        body: nn.Module,
+        settings: EncoderSettings,
+        channels: int,
+        image_size: int,
+        width: int,
+        frozen: tuple[str, ...] = (),
     ) -> None:
         super().__init__()
         self.body = body
@@ -118,11 +126,14 @@ class Encoder(nn.Module):
         self.channels = channels
         self.image_size = image_size
         self.width = width
+        self.frozen = frozen
         self.train(body.training)
 
     def train(self, mode: bool = True) -> Self:
         """Set the mode. With ``batch_norm="fixed"``, batch normalisation stays in evaluation mode."""
         super().train(mode)
+        for name in self.frozen:
+            self.body.get_submodule(name).eval()
         if self.settings.batch_norm == "fixed":
             for module in self.modules():
                 if isinstance(module, _BatchNorm):
@@ -186,6 +197,7 @@ def build_encoder(
             f"encoder.last_layer: 'solved' is for {', '.join(solvable)} and --stages, not {settings.name}; "
             "use 'trained'"
         )
+    frozen: tuple[str, ...] = ()
     if settings.name in RESNETS:
         settings = with_stem(settings, image_size)
         body = timm_model(settings.name, channels, image_size)
@@ -205,7 +217,8 @@ def build_encoder(
     elif settings.name in SMALL or settings.name.startswith(TIMM_PREFIX):
         body = timm_model(settings.name, channels, image_size)
     elif settings.name.startswith(MODULE):
-        body = copy.deepcopy(required(module, settings.name))
+        body = copy_of(required(module, settings.name))
+        frozen = frozen_parts(body)
     elif settings.name.startswith(ADAPTED):
         modes, sources = parse_name(settings.name)
         body = Adapted([_source(name, channels) for name in sources], modes)
@@ -217,7 +230,7 @@ def build_encoder(
         width = cast(int, body.num_classes or body.num_features)
     else:
         width = _measure_width(body, settings.name, settings.shape or (channels, image_size, image_size))
-    encoder = Encoder(body, settings, channels, image_size, width)
+    encoder = Encoder(body, settings, channels, image_size, width, frozen)
     encoder.adjust_initial_weights()
     return encoder
 

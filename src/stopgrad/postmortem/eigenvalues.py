@@ -28,7 +28,6 @@ Shapes: K pairs in a row, n of them that the theory can follow, M epochs.
 
 import math
 from collections.abc import Mapping, Sequence
-from functools import lru_cache
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -186,7 +185,6 @@ def _start(rows: Sequence[Pairs]) -> Pairs:
 # ---- prediction by the theory
 
 
-@lru_cache(maxsize=8)
 def _followed(settings: RunSettings, start: Pairs, an_epoch: int) -> tuple[Path, tuple[Replacement, ...]]:
     """Return the predicted path, and the parts of the run that were replaced."""
     found = counterpart(settings)

@@ -207,8 +207,13 @@ def _commands(run: Run) -> list[Step]:
 def _own_code(run: Run) -> str:
     """Return the flags that give a run its user's code again. FILE.py stands for an unknown file."""
     own, method = own_parts(run.settings), str(run.settings.get("method"))
-    in_method = [path for path in own if path != "views" and is_reference(method)]
-    flags = [f" --set {path}=FILE.py:{part['code']}" for path, part in own.items() if path not in in_method]
+    named = {path: part["code"] for path, part in own.items() if is_reference(part["code"])}
+    in_method = [path for path in own if path not in named and is_reference(method)]
+    flags = [
+        " --set " + quote(f"{path}={named.get(path) or 'FILE.py:' + part['code']}")
+        for path, part in own.items()
+        if path not in in_method
+    ]
     return (f" --method {quote(method)}" if in_method else "") + "".join(flags)
 
 

@@ -185,14 +185,29 @@ def _samples_of(given: Images) -> SampleStore:
     """Open samples. Columns of a table that hold its labels, groups or batches are no inputs."""
     values = given.images
     if (columns := columns_of(values)) and hasattr(values, "shape"):
-        named = [name for name in (given.labels, given.groups, given.batches) if isinstance(name, str)]
         usual = [name for name in columns if str(name).lower() in LABELS]
         if given.labels is None and usual:
             raise UsageError(
                 f"data: the column {usual[0]} would be an input; name it with labels=, or drop it"
             )
-        values = values[[name for name in columns if name not in named]]
+        about = (given.labels, given.groups, given.batches)
+        inputs = [name for name in columns if not any(_holds(values[name], name, one) for one in about)]
+        values = values[[name for name in inputs if name not in usual]]
     return SampleStore(values)
+
+
+def _holds(column: Any, name: object, given: Any) -> bool:
+    """Whether a column is the source of labels or groups: by its name, or as the same classes."""
+    if isinstance(given, str):
+        return given == name
+    if isinstance(name, str) and name in (*columns_of(given), getattr(given, "name", None)):
+        return True
+    if not hasattr(given, "__len__") or hasattr(given, "columns") or len(given) != len(column):
+        return False
+    if len(set(column)) > len(column) / 2:  # a measurement, unless it is named
+        return False
+    pairs = set(zip(map(str, given), column, strict=False))
+    return 1 < len(pairs) == len(dict(pairs)) == len(set(column))
 
 
 def _open(given: Images, are_samples: bool) -> GivenImages:

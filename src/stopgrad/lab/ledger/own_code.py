@@ -1,7 +1,6 @@
 """Carry a user's own parts to the worker of a trial, exactly as they were when the trial was planned."""
 
 import pickle
-import re
 import sys
 from collections.abc import Iterable
 from contextlib import ExitStack
@@ -9,7 +8,8 @@ from contextlib import ExitStack
 import cloudpickle
 
 from stopgrad._utils.own import Own
-from stopgrad._utils.source_hash import LIBRARIES
+from stopgrad._utils.own_files import is_users_file
+from stopgrad._utils.source_hash import imported_later
 from stopgrad.errors import UsageError, first_line
 
 
@@ -23,15 +23,15 @@ def packed(parts: Iterable[Own]) -> bytes | None:
     """
     if not (own := list(parts)):
         return None
+    modules = imported_later([part.passed for part in own])
     with ExitStack() as registered:
         for name, module in list(sys.modules.items()):
             file = str(getattr(module, "__dict__", {}).get("__file__"))
-            is_users = file.endswith(".py") and not re.search(r"(site|dist)-packages", file)
-            if is_users and name.partition(".")[0] not in LIBRARIES and module.__name__ == name:
+            if file.endswith(".py") and is_users_file(name, file) and module.__name__ == name:
                 cloudpickle.register_pickle_by_value(module)
                 registered.callback(cloudpickle.unregister_pickle_by_value, module)
         try:
-            return bytes(cloudpickle.dumps(own))
+            return bytes(cloudpickle.dumps((own, modules)))
         except (pickle.PicklingError, TypeError, ValueError, AttributeError) as error:
             names = ", ".join(part.code for part in own)
             raise UsageError(f"{names}: cannot be sent to another process: {first_line(error)}") from None
@@ -39,5 +39,7 @@ def packed(parts: Iterable[Own]) -> bytes | None:
 
 def announce(code: bytes | None) -> None:
     """Let the settings of this process find `packed` parts. These come from the caller, never from a file."""
-    for part in pickle.loads(code) if code else ():
+    parts, modules = pickle.loads(code) if code else ((), {})
+    sys.modules.update(modules)
+    for part in parts:
         part.announced()

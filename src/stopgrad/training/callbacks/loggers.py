@@ -1,7 +1,7 @@
 """Send the settings and the rows of a run to Lightning's loggers. By default there are none."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any
 
 from stopgrad.errors import UsageError
@@ -28,7 +28,8 @@ class Loggers(Callback):
         if not self._begun:  # MLflow refuses other settings later, as after a rescue
             self._begun = list(self._loggers)
             for logger in self._begun:
-                logger.log_hyperparams(trainer.settings.model_dump(mode="json", exclude_none=True))
+                with suppress(NotImplementedError):  # Fabric's CSVLogger has no place for them
+                    logger.log_hyperparams(trainer.settings.model_dump(mode="json", exclude_none=True))
         self._step = row["step"]
         self.send(row["kind"], row)
 
