@@ -96,6 +96,8 @@ COMMITS = {
         "shrunk": RUNS["shrunk"],
         "adapted": {"data": FOLDER, **TWICE, "choose_by": "rule"},
     },
+    "fdbc0e75": {"shrunk": RUNS["shrunk"]},
+    "e5d77845": {"shrunk": RUNS["shrunk"], "adapted": {"data": FOLDER, **TWICE, "choose_by": "rule"}},
 }
 
 
@@ -202,6 +204,12 @@ def write_run(name, settings):
     (results / "arguments.json").write_text(json.dumps(settings), encoding="utf-8")
 
 
+def remove_pictures():
+    """Only the report of a run shows these, and they are most of its size."""
+    for picture in [*Path().rglob("views.png"), *Path().rglob("neighbours.npz")]:
+        picture.unlink()
+
+
 def pack(archive):
     for logs in list(Path().glob("*/tensorboard")):
         shutil.rmtree(logs)
@@ -229,6 +237,7 @@ def main(commit):
             if find_spec("stopgrad.embedding"):
                 write_exact_vectors(name)
                 stop_embedding(name)
+        remove_pictures()
         pack(archive)
 
 

@@ -1,7 +1,7 @@
 """Let a release fine-tune a run, and pack it for ``test_earlier_finetuning.py``.
 
     git worktree add ../old COMMIT
-    PYTHONPATH=../old/src python tests/stored/make_finetuned.py COMMIT
+    PYTHONPATH=../old/src python tests/stored/make_finetuned.py COMMIT [RUN_TO_LEAVE_OUT...]
 
 ``tuned`` has delivered its network, and ``stopped`` is the same run after its first epoch. ``kept`` has kept
 its teacher, and ``undelivered`` is the same run just before the teacher was put first. ``direct`` began with
@@ -81,8 +81,7 @@ def write():
         tune("direct", False, "data", labels)
     for logs in list(Path().glob("*/*/tensorboard")):
         shutil.rmtree(logs)
-    for picture in Path().rglob("views.png"):
-        picture.unlink()
+    archives.remove_pictures()
 
 
 if __name__ == "__main__":
@@ -90,4 +89,6 @@ if __name__ == "__main__":
     torch.set_num_threads(1)
     with TemporaryDirectory() as scratch, contextlib.chdir(scratch):
         write()
+        for path in [path for run in sys.argv[2:] for path in Path().glob(f"{run}*")]:
+            shutil.rmtree(path) if path.is_dir() else path.unlink()
         archives.pack(archive)

@@ -128,8 +128,7 @@ def write(beside):
         if name in ANSWERS:
             answers[name] = ANSWERS[name](pickle.loads(pickled))
     Path("answers.pickle").write_bytes(pickle.dumps(answers))
-    for picture in Path().glob("*/views.png"):
-        picture.unlink()
+    archives.remove_pictures()
     return archives
 
 

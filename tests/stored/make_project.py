@@ -145,8 +145,7 @@ def write():
     sg.embed("refitted", "refitted.npz", "data")
     write_tiles()
     write_estimators()
-    for picture in Path().glob("*/views.png"):
-        picture.unlink()
+    archives.remove_pictures()
 
 
 if __name__ == "__main__":

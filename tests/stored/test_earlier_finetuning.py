@@ -14,8 +14,8 @@ from stopgrad.training.finetuning.comparison import Comparison
 
 
 @pytest.fixture(autouse=True)
-def project(written_by, monkeypatch):
-    written_by("1e8283c5-finetuned", "")
+def project(written_by, monkeypatch, request):
+    written_by(f"{getattr(request, 'param', '1e8283c5')}-finetuned", "")
     monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
 
 
@@ -32,7 +32,11 @@ def assert_same_classes(run, whole):
     return result
 
 
-@pytest.mark.parametrize("run", ["tuned", "kept", "direct"])
+@pytest.mark.parametrize(
+    ("project", "run"),
+    [*(("1e8283c5", run) for run in ("tuned", "kept", "direct")), ("e5d77845", "tuned")],
+    indirect=["project"],
+)
 def test_a_finished_run_gives_its_vectors_and_classes(run):
     shutil.rmtree(RunFolder(Path(run)).known_vectors)
     assert_same_vectors(run, run, 1e-3)
@@ -46,6 +50,7 @@ def test_the_network_that_lost_to_its_teacher_is_a_run():
     assert sg.classify("kept/small-network", quiet=True)["labels"] == 45
 
 
+@pytest.mark.parametrize("project", ["1e8283c5", "e5d77845"], indirect=True)
 def test_a_stopped_run_ends_as_it_would_have(monkeypatch):
     monkeypatch.setattr(Comparison, "matches", True)
     sg.finetune("run", None, "stopped", resume=True, quiet=True)

@@ -15,8 +15,9 @@ from .make_objects import ANSWERS
 
 
 @pytest.mark.filterwarnings("ignore::DeprecationWarning", "ignore:Trying to unpickle estimator")
-def test_each_object_is_loaded_and_gives_its_answer(written_by):
-    written_by("1e8283c5-objects", "objects/", "run/", "answers")
+@pytest.mark.parametrize("commit", ["1e8283c5", "e5d77845"])
+def test_each_object_is_loaded_and_gives_its_answer(written_by, commit):
+    written_by(f"{commit}-objects", "objects/", "run/", "answers")
     objects = {file.name: pickle.loads(file.read_bytes()) for file in Path("objects").iterdir()}
     assert len(objects) == 25
     assert all(repr(one) for one in objects.values())

@@ -1,0 +1,67 @@
+"""The studies of a release keep their labels, draws, audits and results; see ``make_study.py``."""
+
+import json
+from pathlib import Path
+
+import pandas as pd
+import pytest
+
+import stopgrad as sg
+
+from .make_study import KINDS, RESULTS, kind, type_in
+
+STUDIES = [("fdbc0e75", "slides"), ("e5d77845", "slides"), ("e5d77845", "cells")]
+
+
+@pytest.fixture(params=STUDIES, ids="-".join)
+def then(written_by, monkeypatch, request):
+    """Go into a study, which lies in another place than it did. Return its figures."""
+    commit, name = request.param
+    written_by(f"{commit}-study", name)
+    monkeypatch.chdir(name)
+    return json.loads(Path("then.json").read_bytes())
+
+
+def read(table):
+    return pd.read_csv(table, dtype=str).fillna("")
+
+
+def visible(pattern="**/*"):
+    files = (file for file in Path().glob(pattern) if file.is_file() and file.parts[0] != "run")
+    return {file.as_posix() for file in files if not any(part[0] == "." for part in file.parts)}
+
+
+def test_the_labels_give_the_same_table_and_statement(then):
+    table, labels = read("classes.csv"), Path("labels.csv").read_bytes()
+    result = sg.classify("run", "now.csv", quiet=True)
+    table.loc[table["id"].isin(read("labels.csv").query("asked == 'skipped'")["id"]), "flag"] = "unsure"
+    same = table.columns.drop(["confidence", "doubt", "group"], errors="ignore")
+    pd.testing.assert_frame_equal(read("now.csv")[same], table[same])
+    assert result.table["confidence"].tolist() == pytest.approx(table["confidence"].astype(float), abs=5e-3)
+    assert (result.labels, result.unsure, result.sums) == (then["labels"], 2, then["sums"] or {})
+    for figure in ("at_least", "audited", "stage", "goal"):
+        assert result.this_table[figure] == then["this_table"][figure]
+    assert (result.this_table["audited"], result.accuracy["text"]) == (6, then["accuracy"]["text"])
+    if then["sums"] and not Path("masks").exists():
+        assert [*map(len, result.comparisons["condition"]["samples"].values())] == [3, 3]
+    assert Path("labels.csv").read_bytes() == labels
+
+
+def test_the_random_sample_and_the_audit_go_on_with_their_draws(then):
+    assert sg.suggest("run", 6, "labels.csv", accuracy=90, quiet=True).audit == then["audit"]
+    assert sg.suggest("run", 0, "labels.csv", random=8, quiet=True).random == then["random"]
+    type_in(read("labels.csv").query("asked == 'audit'")["id"].tolist())
+    assert sg.classify("run", quiet=True).this_table["audited"] == 12
+
+
+def test_the_saved_classifier_is_applied(then):
+    table = sg.classify("run", classifier="run/classifier.safetensors", quiet=True).table
+    assert (table["class"] == table["id"].map(kind)).mean() > 0.95
+
+
+def test_the_results_are_recognised_and_replaced(then):
+    before, labels = visible(), Path("labels.csv")
+    labels.write_bytes(labels.read_bytes().replace(KINDS[0].encode() + b",", b"ruby,"))
+    result = sg.classify("run", "classes.csv", **RESULTS, quiet=True)
+    assert visible() == {name.replace("sorted/red/", "sorted/ruby/") for name in before} != before
+    assert not [note for note in result.notes if "something else" in note or "last copies" in note]
