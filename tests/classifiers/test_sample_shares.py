@@ -90,6 +90,14 @@ def test_random_labels_correct_their_slide_and_others_do_not():
     assert np.mean(right) >= 0.9
 
 
+def test_one_odd_label_does_not_overturn_a_slide_but_a_few_do():
+    slides = Slides(leans=0, count=20, size=160)
+    slides.truth[:160], slides.scores[:160] = 0, (1, 0, 0)
+    slides.truth[:4], slides.truth[140:160], slides.scores[140:160] = 1, 1, (0, 1, 0)
+    lows = [slides.estimated((slides.places < 4) & (np.arange(3200) >= 4 - odd)).low[0, 0] for odd in (1, 4)]
+    assert lows[0] > 0.4 > 0.1 > lows[1]
+
+
 def test_confirming_the_right_ones_in_bulk_shows_no_skill():
     slides = Slides(leans=0.3)
     known = slides.places < 5

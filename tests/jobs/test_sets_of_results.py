@@ -5,13 +5,10 @@ import re
 import shutil
 from pathlib import Path
 
-import numpy as np
 import pytest
 
 import stopgrad as sg
-from stopgrad.classifiers.sample_shares import SampleShares
 from stopgrad.data.labels.tracking.choices import Choices
-from stopgrad.jobs.classifying.shares import within_samples
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.label_page import opening
 from stopgrad.report.colours import colour_at
@@ -152,15 +149,6 @@ def test_a_merge_changes_no_choice_of_the_class_that_stays():
     merged = choices.followed(before, before | {0: "fine", 2: "ring"})
     assert merged.among(["fine", "ring", "other"]) == Choices([], {"ill": ["ring"]})
     assert merged.among(list(before.values())) == choices  # as after an undo
-
-
-def test_no_interval_of_the_folder_is_wider_than_those_of_all_its_samples():
-    whole = SampleShares(*np.array([[[0.3, 0.7]], [[0.1, 0.65]], [[0.5, 0.75]]]))
-    parts = SampleShares(
-        *np.array([[[0.2, 0.8], [0.6, 0.4]], [[0.1, 0.7], [0.5, 0.3]], [[0.3, 0.9], [0.7, 0.5]]])
-    )
-    found = np.array(within_samples(whole, parts, np.array([30, 10])))[:, 0]
-    np.testing.assert_allclose(found.T, [[0.3, 0.2, 0.4], [0.7, 0.65, 0.75]])
 
 
 def test_a_sample_has_no_share_of_less_than_half_an_image(prepared):

@@ -42,6 +42,9 @@ STRANGE = (0.25, 0.5)
 """Between these shares of unfamiliar images, the chance that a sample has the highest level rises to 1."""
 WEAK = (0.15, 0.45)
 """The same for how far a sample's best scores fall short of the usual ones, as with a new kind of tissue."""
+SLIP, SURE = 2.0, 3.0
+"""The weight of the case that one random label is of an odd image, and says nothing about the rest of its
+sample. It is for labels that contradict at least these log-odds, and fades as a sample gets more labels."""
 FLOOR = 0.02
 """The part of each image's probability that all classes share, so that no class is ruled out."""
 SHARPNESS = np.geomspace(0.5, 32, 25)
@@ -321,6 +324,15 @@ def _likelihood(found: Floats, others: Floats) -> Floats:
     return np.asarray(np.exp(fits - fits.max(1, keepdims=True)))
 
 
+def _allowing_a_slip(found: Floats, others: Floats) -> Floats:
+    """Return the `_likelihood` if one label that contradicts a sure class may not count."""
+    without_one = (found * (LOG_ODDS <= -SURE)) @ (1 / _rates()) + (others * (LOG_ODDS >= SURE)) @ (
+        1 / (1 - _rates())
+    )
+    count = (found + others).sum(1, keepdims=True).clip(min=1)
+    return np.asarray(_likelihood(found, others) * (1 + SLIP * without_one / count**2))
+
+
 def _among(images: Floats, found: Floats, others: Floats, levels: Floats) -> Floats:
     """Return the median and the 95 % interval (G, 3) of a class's number among binned ``images`` (G, B).
 
@@ -328,7 +340,7 @@ def _among(images: Floats, found: Floats, others: Floats, levels: Floats) -> Flo
     """
     means, variances = images @ _rates(), images @ (_rates() * (1 - _rates()))
     order, each = means.argsort(1), np.arange(len(means))[:, None]
-    below = (levels @ _priors() * _likelihood(found, others))[each, order].cumsum(1)
+    below = (levels @ _priors() * _allowing_a_slip(found, others))[each, order].cumsum(1)
     places = [(below < level * below[:, -1:]).sum(1) for level in (0.5, 0.025, 0.975)]
     at = order[each, np.stack(places, axis=1)]
     middle, ends = means[each, at[:, :1]], means[each, at[:, 1:]]

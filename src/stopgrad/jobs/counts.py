@@ -27,8 +27,9 @@ CONDITION = "condition"
 def main_way(ways: Mapping[str, Collection[str]]) -> str:
     """Return the one of some ways to divide a folder that is shown first, from the names of their samples."""
     if "scene" in ways and len(set(ways.get("group", ()))) >= len(set(ways["scene"])):
-        return "scene"  # the groups are the scenes, or blocks of their tiles
-    return next((way for way in (*WAYS, *reversed(LEVELS)) if way in ways), ALL)
+        return "scene"  # no group has several scenes
+    wells = ["well"] if "scene" in ways else []  # the fields of a well are one sample
+    return next((way for way in ("group", *wells, *WAYS, *reversed(LEVELS)) if way in ways), ALL)
 
 
 def samples_of(

@@ -16,6 +16,7 @@ from stopgrad.classifiers.labels import Earlier, Ints, Labels, Mask
 from stopgrad.data.labels.interpreter import meanings, same
 from stopgrad.data.labels.samples import Study
 from stopgrad.data.settings import DataSettings
+from stopgrad.data.tiles.grid import file_of
 
 
 @dataclass(frozen=True, eq=False)
@@ -100,6 +101,8 @@ class KnownLabels:
     def study(self, files: list[str], settings: DataSettings) -> Study:
         """Return where the images, which are of these ``files`` (N,), come from."""
         groups, batches = ([name or "" for name in one or ()] for one in (self.group_names, self.batches))
+        if settings.has_scenes:
+            groups = _without_scenes(groups, files)
         labels = np.array([*self.labels.classes, ""], object)[self.labels.index].tolist()
         return Study(
             files, settings, groups, batches, self.levels, self.labels.classes, labels, self.of_folder
@@ -141,6 +144,18 @@ class KnownLabels:
             inherited=self.inherited[rows],
             contested=None if self.contested is None else self.contested[rows],
         )
+
+
+def _without_scenes(groups: list[str], files: list[str]) -> list[str]:
+    """Return the groups that are samples. The splits also group by scenes, and by blocks of these.
+
+    Beside real groups, a scene without one stands for itself.
+    """
+    scenes = set(files)
+    of_splits = {name for name in set(groups) if file_of(name) in scenes}
+    if of_splits.issuperset(filter(None, groups)):
+        return []
+    return [file if name in of_splits else name for name, file in zip(groups, files, strict=True)]
 
 
 def joined(groupings: Sequence[dict[int, str]], count: int) -> Ints:

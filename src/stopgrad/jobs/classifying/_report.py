@@ -40,7 +40,7 @@ HOW_ASKED = {
     RANDOM: "drawn at random",
     DIRECTED: "drawn at random within samples",
     AUDITED: "drawn at random for the audit",
-    CONFIRMED: "confirmed in bulk",
+    CONFIRMED: "picked from a grid or a whole field",
 }
 
 
@@ -93,7 +93,7 @@ def _samples(result: Classification) -> dict[str, dict[str, list[float]]]:
     """Return the different ways to divide the images, with the values of each sample, if any."""
     table, ways = result.table, dict(result.samples)
     if "file" in table and len(set(ways.get("group", ()))) >= len(set(table["file"])):
-        del ways["group"]  # scenes, or blocks of their tiles
+        del ways["group"]  # no group has several scenes
     shown: dict[str, dict[str, list[float]]] = {}
     compared = result.predictions.figures["comparisons"]
     for way in dict.fromkeys([*compared, *(way for way in WAYS if way in ways), *ways]):

@@ -3,14 +3,14 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import cache
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 import torch
-from numpy.typing import NDArray
 
 from stopgrad.classifiers.calibration import probabilities
 from stopgrad.classifiers.labels import Ints, Labels
+from stopgrad.classifiers.nested_shares import Nesting
 from stopgrad.classifiers.sample import RandomSample, as_drawn_in
 from stopgrad.classifiers.sample_shares import (
     SampleFigures,
@@ -27,16 +27,17 @@ from stopgrad.classifiers.trust import Interval, are_classes, in_new_samples, sh
 from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying._classification import Classification
 from stopgrad.jobs.classifying._conditions import comparisons
-from stopgrad.jobs.counts import ALL, Counts, Shares, count_parts, main_way
+from stopgrad.jobs.counts import ALL, CONDITION, Counts, Shares, count_parts, main_way
 from stopgrad.jobs.fitting import UNFAMILIAR, Predictions
 from stopgrad.labels.known import KnownLabels
 
 Sums = Mapping[str, str | Sequence[str]] | None
+Parts = tuple[str, ...]
 
 UNASKED, CELLS = 20_000, 10_000_000
 """Most shares of one kind of sample, and most images times classes, unless the user asks for the shares."""
 FEW_SAMPLES = 200
-"""Most samples that narrow the whole folder. The rounding of many small ones would add up."""
+"""Most samples from which a whole learns. The rounding of many small ones would add up."""
 
 
 def add_shares(
@@ -61,11 +62,11 @@ def add_shares(
     if not classes:
         return
     column = predictions.columns["class"]
+    folder = FolderShares(predictions, known, without, result.samples)
 
     @cache
-    def shares_in(parts: tuple[str, ...]) -> dict[str, SampleFigures]:
-        names, samples = numbered(parts)
-        labels, found = estimated(predictions, known, names, samples, without, result.samples)
+    def shares_in(parts: Parts) -> dict[str, SampleFigures]:
+        names, samples, labels, found = folder.of(parts)
         return found.named(labels, samples, names, members)
 
     ways = {ALL: [""] * len(result.embedded.ids), **result.samples}
@@ -136,37 +137,68 @@ def _in_new_samples(
     return found and {**found, "by": way}
 
 
-def estimated(
-    predictions: Predictions, known: KnownLabels | None, names: Sequence[str], samples: Ints,
-    without: Sequence[str], ways: Mapping[str, Sequence[str]],
-) -> tuple[Labels, SampleShares]:  # fmt: skip
-    """Return the labels as they count for the `numbered` samples, and the shares in these.
+class _Division(NamedTuple):
+    """The `numbered` samples of one way to divide a folder, its labels as they count there, and shares."""
 
-    The whole folder also learns from the samples in the first of the ``ways`` to divide it.
-    """
-    labels, found = _estimated(predictions, known, names, samples, without)
-    if len(names) == 1 and (parts := ways.get(main_way(ways))) and len(set(parts)) <= FEW_SAMPLES:
+    names: list[str]
+    samples: Ints
+    labels: Labels
+    shares: SampleShares
+
+
+class FolderShares:
+    """The shares in any samples of a folder. They agree with those of the ``ways`` to divide it."""
+
+    def __init__(
+        self, predictions: Predictions, known: KnownLabels | None, without: Sequence[str],
+        ways: Mapping[str, Sequence[str]],
+    ) -> None:  # fmt: skip
+        self._predictions, self._known, self._without = predictions, known, without
+        self._is_counted = np.array([name not in without for name in predictions.columns["class"]])
+        self._folder = ("",) * len(self._is_counted)
+        # naming the conditions must not change the shares of their samples
+        self._ways = {way: tuple(parts) for way, parts in ways.items() if way != CONDITION}
+        self._conditions = tuple(ways.get(CONDITION, ()))
+        self._alone, self._agreeing = cache(self._estimate), cache(self._agree)
+
+    def of(self, parts: Sequence[str]) -> _Division:
+        """Return the shares in the samples that ``parts`` (N,) name."""
+        return self._agreeing(tuple(parts))
+
+    def _estimate(self, parts: Parts) -> _Division:
         names, samples = numbered(parts)
-        sizes = np.bincount(samples, [name not in without for name in predictions.columns["class"]])
-        found = within_samples(found, _estimated(predictions, known, names, samples, without)[1], sizes)
-    return labels, found
+        return _Division(
+            names, samples, *_estimated(self._predictions, self._known, names, samples, self._without)
+        )
+
+    def _agree(self, parts: Parts) -> _Division:
+        own, ways = self._alone(parts), [self._folder, *self._ways.values()]
+        if parts == self._conditions and (within := [one for one in ways if _divides(one, parts, True)]):
+            samples = self._agreeing(min(within, key=_count))
+            return own._replace(shares=self._nesting(samples, own).averaged(own.shares, samples.shares.value))
+        shares, main = own.shares, self._ways.get(main_way(self._ways), parts)
+        if _count(main) <= FEW_SAMPLES and _divides(main, parts):
+            samples = self._alone(main)
+            shares = self._nesting(samples, own).joined(shares, samples.shares)
+        if around := [one for one in ways if _divides(parts, one)]:
+            wholes = self._agreeing(max(around, key=_count))
+            shares = self._nesting(own, wholes).scaled(shares, wholes.shares.value)
+        return own._replace(shares=shares)
+
+    def _nesting(self, samples: _Division, wholes: _Division) -> Nesting:
+        within = np.zeros(len(samples.names), np.int64)
+        within[samples.samples] = wholes.samples
+        return Nesting(within, np.bincount(samples.samples, self._is_counted))
 
 
-def within_samples(whole: SampleShares, parts: SampleShares, sizes: NDArray[np.number]) -> SampleShares:
-    """Return the shares (1, T) of a folder, with no interval that is wider than those of all its ``parts``.
+def _count(parts: Parts) -> int:
+    return len(set(parts))
 
-    A folder's share is the mean of its samples', by their ``sizes`` (G,). So such an interval is replaced by
-    the mean of theirs, which holds even if all of them err the same way.
-    """
-    if not sizes.any():
-        return whole
-    value, low, high = (one[sizes > 0] for one in parts)
-    is_wider = whole.high - whole.low > (high - low).max(0) + 1e-9
-    if not is_wider.any():
-        return whole
-    value, low, high = (np.average(one, 0, sizes[sizes > 0])[None] for one in (value, low, high))
-    low, high = np.where(is_wider, low, whole.low), np.where(is_wider, high, whole.high)
-    return SampleShares(value, np.minimum(low, value), np.maximum(high, value))
+
+def _divides(parts: Parts, wholes: Parts, or_equals: bool = False) -> bool:
+    """Whether each of some ``parts`` (N,) lies in one of the ``wholes``, of which there are fewer."""
+    count = _count(parts)
+    return count + or_equals > _count(wholes) and len(set(zip(parts, wholes, strict=True))) == count
 
 
 def _estimated(

@@ -4,10 +4,10 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
 
-from stopgrad.classifiers.sample_shares import draw_directed, numbered
+from stopgrad.classifiers.sample_shares import draw_directed
 from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying._guesses import flag_cut_off
-from stopgrad.jobs.classifying.shares import estimated, names_of
+from stopgrad.jobs.classifying.shares import FolderShares, names_of
 from stopgrad.jobs.counts import ALL, Shares, main_way, samples_of
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inference import inference_for
@@ -31,8 +31,8 @@ def next_directed(
     ways = {**samples_of(embedded, known), ALL: [""] * len(embedded.ids)}
     if (by := by or main_way(ways)) not in ways:
         raise UsageError(f"--by {by}: these images have no such samples; choose from {', '.join(ways)}")
-    names, samples = numbered(ways[by])
-    labels, shares = estimated(predictions, known, names, samples, left_out := names_of(without), ways)
+    left_out = names_of(without)
+    names, samples, labels, shares = FolderShares(predictions, known, left_out, ways).of(ways[by])
     rows = draw_directed(labels, known.lots, samples, shares, count)
     sizes = Counter(
         own for own, name in zip(ways[by], predictions.columns["class"], strict=True) if name not in left_out

@@ -40,7 +40,14 @@ from stopgrad.data.labels.tables.spreadsheet import (
     rows_of_records,
     without_classes,
 )
-from stopgrad.data.labels.tables.table_columns import Columns, Unusable, find_columns, find_header, heading
+from stopgrad.data.labels.tables.table_columns import (
+    Columns,
+    OnlySamples,
+    Unusable,
+    find_columns,
+    find_header,
+    heading,
+)
 from stopgrad.data.labels.tables.workbook import read_sheets
 from stopgrad.data.labels.tools.export import Export, short_names
 from stopgrad.data.labels.tools.exports import export_in_rows, read_export
@@ -143,7 +150,7 @@ class _Reader:
                 if not is_one_of_many and (settings.labels is not None or not isinstance(error, Unusable)):
                     way_out = "" if settings.labels and exists(file) else " (--labels none reads no table)"
                     raise UsageError(f"{GIVEN if is_given else file}: {error}{way_out}") from error
-                notes = [f"not used: {error}"]
+                notes = [str(error) if isinstance(error, OnlySamples) else f"not used: {error}"]
             shown = GIVEN if is_given else some([f"{below}/{file.name}".lstrip("/")])
             table.notes += [f"{shown}: {note}" for note in notes]
         if settings.labels is not None and len(files) > 1 and not table.columns:

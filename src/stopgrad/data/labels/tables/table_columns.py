@@ -61,6 +61,10 @@ class Unusable(UsageError):
     """A table that says nothing about these images. That is no error if nobody asked for it."""
 
 
+class OnlySamples(Unusable):
+    """A table without labels, whose columns name samples such as wells."""
+
+
 @dataclass
 class Columns:
     """What the columns of a table are for.
@@ -511,6 +515,8 @@ class _SearchWithNames(_RoleSearch):
             if self.has_header:
                 self.notes.append(f"labels are from '{self.titles[left[0]]}' (see data.label)")
         elif not {"split", "group", "batch"} & {*self.places, *self.marks} or (left and asked):
+            if not asked and (levels := some(self.titles[at] for at in level_columns(self.keys).values())):
+                raise OnlySamples(f"names the samples by {levels}; if it has labels too, {advice}")
             raise Unusable(advice)
         else:
             self.notes.append(f"has no labels; {advice}")
