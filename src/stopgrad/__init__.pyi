@@ -32,10 +32,12 @@ from .methods.losses import decomposed_loss as decomposed_loss
 from .methods.losses import isoloss as isoloss
 from .methods.losses import raft_loss as raft_loss
 from .methods.losses import sigreg_loss as sigreg_loss
+from .methods.masks import Mask as Mask
 from .methods.method import Method as Method
 from .methods.predictors import DirectPred as DirectPred
 from .methods.predictors.fixed_point import PairMoments as PairMoments
 from .methods.predictors.fixed_point import solve as solve
+from .methods.roles import View as View
 from .methods.target_modules import EmaTarget as EmaTarget
 from .postmortem.compare import compare as compare
 from .postmortem.diagnose import diagnose as diagnose

@@ -44,7 +44,7 @@ WORK = (0.0, 2.0, 8.0, 32.0)
 """The levels of `RunSettings.work`. They are far apart, because a measured speed is noisy."""
 AMPLE = WORK[1]
 """Work from which larger networks and images are used."""
-LEARN_ALONE = ("byol", "simsiam", "directpred", "isoloss", "raft", "sigreg")
+LEARN_ALONE = ("byol", "simsiam", "directpred", "isoloss", "raft", "sigreg", "dino", "mean-shift")
 """Our methods for which `ONE_CORE` can be the default. A user's method can have it too."""
 ALONE = Effort(0.01, 30_000)
 """The run from which `ONE_CORE` is the default."""

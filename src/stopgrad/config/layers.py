@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
+from functools import reduce
 from typing import Any
 
 from stopgrad._utils.frozen import named
@@ -20,6 +21,7 @@ from stopgrad.config.recipes import (
     ONE_GPU,
     PHOTOGRAPHS,
     RECIPES,
+    SMALL_VIT,
     SPEED_RUNS,
     recipe_on,
 )
@@ -95,6 +97,8 @@ class Request:
         if changes.get("recipe") == "paper" and not _complete(changes):
             # a run's config.yaml must not get the values of settings that are newer than it is
             recipe = AS_PUBLISHED.get(recipe, recipe)
+        if recipe != CONTINUE and changes.get("recipe", "auto") == "auto" and _has_mask(given, method):
+            recipe = given["recipe"] = SMALL_VIT
         request = cls(changes, facts, given, method, recipe)
         if request._learns_alone():
             usual = ONE_GPU if facts.machine.device == "cuda" else ONE_CORE
@@ -181,6 +185,33 @@ def _may_cut(changes: Nested, facts: Facts) -> bool:
     return is_short and is_whole and start.encoder.get("stem") not in CIFAR_STEMS and stages.has_stages(name)
 
 
+def _of_method(given: Nested, method: str) -> dict[str, Any]:
+    """Return the roles of the views and the projector: those of the catalogue, with the user's changes."""
+    names = {"view_roles", "projector"}
+    usual = entry_of(method).method.model_dump(include=names, exclude_none=True)
+    return merge(usual, {name: given[name] for name in names & given.keys()})
+
+
+def _has_mask(given: Nested, method: str) -> bool:
+    roles = section(_of_method(given, method), "view_roles")
+    return any(section(roles, name).get("mask") is not None for name in roles)
+
+
+def _forms(request: Request) -> list[str]:
+    """Return the names under which a recipe's ``methods`` may have settings for this one.
+
+    A user's method gets those of ours that has the same needs.
+    """
+    own = _of_method(request.given, request.method)
+    likes = {
+        "ijepa": _has_mask(request.given, request.method),
+        "dino": section(own, "projector").get("kind") == "prototypes",
+    }
+    return (
+        [name for name, is_like in likes.items() if is_like] if is_own(request.method) else [request.method]
+    )
+
+
 def _name(changes: Nested) -> str | None:
     name = section(changes, "encoder").get("name")
     return name if isinstance(name, str) else None
@@ -210,14 +241,16 @@ def layers_of(request: Request) -> list[Layer]:
     entry, given = entry_of(request.method), request.given
     parts = {} if isinstance(entry.method, Supervised) or is_own(entry.name) else entry.method.model_dump()
     kinds = {axis: _kind(given, parts, axis) for axis in KINDS}
+    own = _of_method(given, request.method)
+    projector = getattr(entry.method, "projector", None) or entry.projector
     layers: list[Layer] = [
         ("the rule 'usual method'", {"method": request.method}),
-        (f"the method {request.method}", {**parts, "projector": entry.projector.model_dump()}),
+        (f"the method {request.method}", {**parts, "projector": projector.model_dump()}),
     ]
     recipe: Nested = {}
     for origin, table in _tables(request, kinds["target"]):
         recipe = merge(recipe, table)
-        layers.append((origin, _settings_in(table, kinds)))
+        layers.append((origin, _for_parts(_settings_in(table, kinds), own, request.method)))
     if recipe.get("light"):
         light = {name: part.model_dump(include={"kind"}) for name, part in entry.light.items()}
         layers.append((f"the method {request.method}, in its light form", light))
@@ -230,7 +263,8 @@ def layers_of(request: Request) -> list[Layer]:
         if path in typed and typed[path] == value:
             layers.append((YOU, nested(path, value)))
         elif path == "recipe":
-            layers.append(("the rule 'learning alone'", {path: value}))
+            rule = "a mask needs tokens" if value == SMALL_VIT else "learning alone"
+            layers.append((f"the rule '{rule}'", {path: value}))
     images = request.facts.images  # their channels and range, where the user has left them open
     return [*layers, ("the images", {"data": images.decided} if images and images.decided else {})]
 
@@ -248,7 +282,7 @@ def _tables(request: Request, target: str | None) -> Iterator[Layer]:
             {**RECIPES[STAND_IN], "light": request.needs_images and "light" in recipe},
         )
         return
-    yield origin, (own := _for_method(recipe, request.method))
+    yield origin, (own := _for_method(recipe, request))
     if "rules" not in recipe:
         return
     run = _situation(request)
@@ -260,12 +294,25 @@ def _tables(request: Request, target: str | None) -> Iterator[Layer]:
             said, table = f"{origin}, with {step[0]}", step[1]
         else:
             continue
-        yield said, (table := _for_method(table, request.method))
+        yield said, (table := _for_method(table, request))
         own = merge(own, table)
 
 
-def _for_method(table: Nested, method: str) -> dict[str, Any]:
-    return merge(table, table.get("methods", {}).get(method, {}))
+def _for_method(table: Nested, request: Request) -> dict[str, Any]:
+    own = table.get("methods", {})
+    return reduce(merge, (own.get(name, {}) for name in _forms(request)), dict(table))
+
+
+def _for_parts(settings: Nested, own: Nested, method: str) -> Nested:
+    """Leave out what a recipe says of views, a projector or a distance that the method does not have."""
+    unused = {"view_count", "view_passes"} if own.get("view_roles") else {"view_roles"}
+    if is_own(method):
+        unused |= {"view_roles", "distance"}
+    elif "view_roles" in settings and not settings["view_roles"].keys() <= section(own, "view_roles").keys():
+        unused.add("view_roles")
+    if section(own, "projector").get("kind") == "none" and "kind" not in section(settings, "projector"):
+        unused.add("projector")
+    return {key: value for key, value in settings.items() if key not in unused}
 
 
 def _settings_in(table: Nested, kinds: Mapping[str, str | None]) -> Nested:

@@ -36,11 +36,20 @@ class OptimizerSettings(Frozen):
     """How much of the previous steps' direction each step keeps, from 0 to 1 (sgd, lars and muon)."""
     weight_decay: float = Field(0.0, ge=0)
     """How strongly weights are pulled towards zero: they shrink by lr * weight_decay per step."""
+    final_weight_decay: float | None = Field(None, ge=0)
+    """The weight decay at the end of the run, which it reaches along a cosine. null: it stays the same. A
+    weight_decay of 0 stays 0."""
     decay_all: bool = True
     """Apply the weight decay to biases and normalisation layers too, as the papers do with SGD. lars then
     also adapts the learning rate of these weights."""
     clip: float | None = Field(None, gt=0)
     """Maximum length (norm) of the gradient; longer gradients are scaled down. null sets no maximum."""
+    clip_each: bool = False
+    """Apply that maximum to the gradient of each weight tensor alone, as DINO does."""
+    freeze_prototypes: float = Field(0.0, ge=0, le=1)
+    """Share of the run at its start in which a projector's prototypes are not trained."""
+    projector_lr_scale: float = Field(1.0, gt=0)
+    """The projector's learning rate as a multiple of lr. A new projector on trained weights needs more."""
     trust_coefficient: float = Field(0.001, gt=0)
     """lars: the length of a layer's gradient is set to this share of the length of its weights. BYOL and
     SimCLR use 0.001. solo-learn calls it eta, and uses 0.02 on small images."""
@@ -52,6 +61,13 @@ class OptimizerSettings(Frozen):
     few percent."""
     predictor: PredictorOptimizerSettings = PredictorOptimizerSettings()
     """A separate learning rate or weight decay for the predictor."""
+
+    def decay_factor(self, progress: float) -> float:
+        """Return the weight decay when ``progress`` of the run is done, as a multiple of ``weight_decay``."""
+        if self.final_weight_decay is None or not self.weight_decay:
+            return 1.0
+        last = self.final_weight_decay / self.weight_decay
+        return last + (1 - last) * (1 + math.cos(math.pi * min(progress, 1.0))) / 2
 
 
 WARMUP_STEPS = 6

@@ -23,6 +23,7 @@ from stopgrad.methods.distances import OwnDistance
 from stopgrad.methods.method import Method
 from stopgrad.methods.own_target import OwnTarget
 from stopgrad.methods.predictors import OwnPredictor
+from stopgrad.methods.roles import View, split_views
 from stopgrad.methods.terms import Term, by_name
 from stopgrad.migrations.settings import has_first_hash
 
@@ -45,8 +46,10 @@ def with_own_code(changes: Mapping[str, Any]) -> dict[str, Any]:
         UsageError: if a file cannot be imported, or a part asks for arguments that it cannot get.
     """
     plain = dict(changes)
-    for name in OPEN.keys() & plain.keys():
-        plain[name] = _part(OPEN[name], PerView.of(plain[name]) if name == "views" else plain[name], name)
+    if "views" in plain:
+        plain |= _views(plain.pop("views"))
+    for name in OPEN.keys() & plain.keys() - {"views"}:
+        plain[name] = _part(OPEN[name], plain[name], name)
     if plain.get("terms") is not None:
         plain["terms"] = _terms(plain["terms"])
     method = plain.get("method")
@@ -65,8 +68,9 @@ def check_passed(settings: Mapping[str, Any], changes: Mapping[str, Any], source
     for path, part in own_parts(settings).items():
         what = f"{source} has your own {part.get('code')} as {path}"
         if path not in passed:
-            is_in_file = is_reference(method) and path != "views"
-            how = f"add --method {method}" if is_in_file else "give it again"
+            how = f"add --method {method}" if is_reference(method) else "give it again"
+            if is_reference(method) and path == "views":
+                how = f"give it again, or {how} if it is part of that"
             how = f"add --set {path}={part['code']}" if is_reference(part.get("code")) else how
             raise UsageError(f"{what}, and no file of a run holds code; {how}")
         then, now = str(part.get("sha256")), str(passed[path].get("sha256"))
@@ -117,9 +121,32 @@ def _of_method(given: Any) -> dict[str, Any]:
     if ours := [entry.name for entry in CATALOG.values() if entry.method is method]:
         return {"method": ours[0]}
     method = _checked(method, "method")
-    names = (*OPTIONS, *sorted(method.model_fields_set - set(OPTIONS)))
+    names = (*OPTIONS, *sorted(method.model_fields_set - {*OPTIONS, "views"}))
     said = {name: _said(value) for name in names if (value := getattr(method, name)) is not None}
+    said |= _views(method.views) if method.views is not None else {}
     return {"method": Path(given).name if isinstance(given, str) else OWN, **said}
+
+
+def _views(given: Any) -> dict[str, Any]:
+    """Return the settings for views: ours, or code, roles and ``file.py:name``, alone or in a list."""
+    options: Mapping[str, Any] = {}
+    if isinstance(given, Mapping) and is_reference(given.get("kind")):
+        given, options = given["kind"], {name: one for name, one in given.items() if name != "kind"}
+    if isinstance(given := imported(given, "views") if is_reference(given) else given, list | tuple):
+        given = [imported(one, "views") if is_reference(one) else one for one in given]
+    try:
+        split = split_views(list(given.values()) if _has_roles(given) else given)
+    except ValueError as error:
+        raise UsageError(f"views: {error}") from None
+    settings = {"view_roles": _said(split["view_roles"])} if "view_roles" in split else {}
+    if "views" in split:
+        own = _part(OwnViews, PerView.of(split["views"]), "views")
+        settings["views"] = {**own, **options} if options and isinstance(own, Mapping) else own
+    return settings
+
+
+def _has_roles(views: Any) -> bool:
+    return isinstance(views, Mapping) and any(isinstance(one, View) for one in views.values())
 
 
 def _said(value: Any) -> Any:

@@ -32,6 +32,8 @@ def merge(base: Mapping[str, Any], changes: Mapping[str, Any]) -> dict[str, Any]
             other_kind = any(tag in old and value.get(tag, old[tag]) != old[tag] for tag in ("kind", "code"))
             if key == "views":  # ours have no kind
                 other_kind |= ("first" in old and "code" in value) or ("code" in old and "first" in value)
+            if key == "view_roles":  # a list of roles, whose names are numbers, replaces those with words
+                other_kind = "view1" in value and "view1" not in old
             merged[key] = dict(value) if other_kind else merge(old, value)
         else:
             merged[key] = value

@@ -28,6 +28,7 @@ from stopgrad.config.parse import merge
 from stopgrad.networks.encoders import RESNETS
 
 PHOTOGRAPHS, CONTINUE, ONE_CORE, ONE_GPU = "photographs", "continue", "one-core", "one-gpu"
+SMALL_VIT = "small-vit"
 SPEED_RUNS = (ONE_CORE, ONE_GPU)
 """The recipes in which a method learns alone from random weights."""
 NO_SETTINGS = ("methods", "light", "rules", "length", "details")
@@ -38,6 +39,12 @@ class Effort(NamedTuple):
 
     work: float
     images: int
+
+
+def small_vit(patch: int, width: int, depth: int) -> str:
+    """Return the name of a ViT without a class token, whose vector is the mean of its tokens."""
+    sizes = f"depth={depth},embed_dim={width},fc_norm=False,global_pool='avg',num_heads={max(1, width // 32)}"
+    return f"timm/vit_tiny_patch16_224(class_token=False,{sizes},patch_size={patch})"
 
 
 # Learning rate chosen on the validation images for BYOL and SimSiam; the others were not tuned.
@@ -53,7 +60,22 @@ DIGITS: dict[str, Any] = {
     "epochs": 24,
     "batch_size": 64,
     "precision": "fp32",  # convolutions this small gain nothing from half precision
-    "methods": {"wmse": {"projector": {"out": 16}}},  # whitening needs more images in a batch than dimensions
+    "methods": {
+        "wmse": {"projector": {"out": 16}},  # whitening needs more images in a batch than dimensions
+        "dino": {
+            "view_roles": {
+                "small": {"count": 2, "size": 1.0, "area": (0.3, 0.6)}
+            },  # convnet-s takes one size
+            "projector": {"prototypes": 256},
+            "optimizer": {"name": "adamw", "lr": 2e-3, "weight_decay": 0.04},
+        },
+        "ijepa": {
+            "encoder": {"name": small_vit(4, 64, 2), "positions": "sincos"},
+            "predictor": {"transformer": {"width": 32, "depth": 1, "heads": 2}},
+            "optimizer": {"name": "adamw", "lr": 2e-3, "weight_decay": 0.04},
+        },
+        "mean-shift": {"distance": {"queue": 1024}, "optimizer": {"lr": 0.1}},
+    },
 }
 
 DIGITS_SMOKE: dict[str, Any] = {
@@ -119,7 +141,10 @@ FOR_ONE_CORE: dict[str, Any] = {
     "epochs": 3,
     "batch_size": 64,
     "evaluation": {"raw": False, "calibrated": True},
-    "methods": {"sigreg": {"distance": {"weight": 0.015}}},
+    "methods": {
+        "sigreg": {"distance": {"weight": 0.015}},
+        "dino": {"view_roles": {"small": {"count": 2, "area": (0.15, 0.4)}}},
+    },
     "light": True,
     "length": {"images": 300_000, "fewest_epochs": 1, "warmups": 32, "evaluations": 10},
     "rules": (
@@ -212,6 +237,27 @@ FOR_FIRST_STAGES = merge(_OWN_IMAGES, {
         "batch size", "length", "moving average", "shrinking", "first stages", "middle",
     ),
 })  # fmt: skip
+
+# For methods with a mask, which need tokens.
+FOR_SMALL_VIT: dict[str, Any] = {
+    "views": "moderate",
+    "view_size": 48,
+    "encoder": {"name": small_vit(8, 96, 3), "positions": "sincos"},
+    "projector": {"hidden": (256,), "out": 128},
+    "predictor": {"mlp": {"hidden": 256}, "transformer": {"width": 48, "depth": 1, "heads": 2}},
+    "target": {"ema": {"tau": 0.99}},
+    "optimizer": {"name": "muon", "lr": 0.005, "momentum": 0.9, "weight_decay": 0.05, "decay_all": False},
+    "schedule": {"warmup_epochs": 1},
+    "epochs": 20,
+    "batch_size": 64,
+    "evaluation": {"images": 512, "labelled": 10_000, "raw": False},
+    "length": {"images": 300_000, "fewest_epochs": 1, "warmups": 20, "evaluations": 10},
+    "rules": (
+        ("ample work", {"batch_size": 256,
+                        "predictor": {"transformer": {"width": 96, "depth": 3, "heads": 3}}}),
+        "vit", "length", "full batch", "shrinking",
+    ),
+}  # fmt: skip
 
 SAMPLES = "samples"
 # For a user's own encoder and views, on inputs that are no images. Views and their size are for images only.
@@ -468,6 +514,55 @@ WMSE: dict[str, Any] = {
     "methods": {"wmse": {"distance": {"slice": 128}}},
 }
 
+# Caron et al. 2021, section 3.2, with the lengths and crops of their code: ImageNet, ViT-S/16, 100 epochs.
+# Ours has no stochastic depth.
+DINO: dict[str, Any] = {
+    **IMAGENET,
+    "views": "dino-224",
+    "encoder": {"name": "timm/vit_small_patch16_224"},
+    "projector": {"hidden": (2048, 2048), "out": 256, "prototypes": 65_536},
+    "optimizer": {
+        "name": "adamw", "lr": 1e-3, "weight_decay": 0.04, "final_weight_decay": 0.4, "decay_all": False,
+        "clip": 3.0, "clip_each": True, "freeze_prototypes": 0.01,
+    },
+    "schedule": {"warmup_epochs": 10, "final": 1e-6 / 1e-3},
+    "epochs": 100,
+    "batch_size": 512,
+    "methods": {"dino": {"view_roles": {"small": {"count": 8, "size": 96 / 224}}}},
+}  # fmt: skip
+
+# Assran et al. 2023, appendix A.1, and in1k_vith14_ep300.yaml of their code: ImageNet, ViT-H/14.
+IJEPA: dict[str, Any] = {
+    **IMAGENET,
+    "views": "ijepa-224",
+    "encoder": {
+        "name": "timm/vit_huge_patch14_224(class_token=False,fc_norm=False,global_pool='avg')",
+        "positions": "sincos",
+    },
+    "projector": {},
+    "predictor": {"transformer": {"width": 384, "depth": 12, "heads": 16}},
+    "optimizer": {
+        "name": "adamw", "lr": 1e-3, "weight_decay": 0.04, "final_weight_decay": 0.4, "decay_all": False,
+    },
+    "schedule": {"warmup_epochs": 40, "warmup_start": 0.2, "final": 1e-6 / 1e-3},
+    "epochs": 300,
+    "batch_size": 2048,
+    "methods": {"ijepa": {"view_roles": {"masked": {"mask": {"kept": 0.25}}}}},
+}  # fmt: skip
+
+# Koohpayegani et al. 2021, with the command in the README of their code: ImageNet.
+MEAN_SHIFT: dict[str, Any] = {
+    **IMAGENET,
+    "views": "simclr-96",
+    "projector": {"hidden": (4096,), "out": 512},
+    "predictor": {"mlp": {"hidden": 4096}},
+    "optimizer": {"name": "sgd", "lr": 0.05, "momentum": 0.9, "weight_decay": 1e-4},
+    "schedule": {"warmup_epochs": 0, "interval": "epoch"},
+    "epochs": 200,
+    "batch_size": 256,
+    "methods": {"mean-shift": {"distance": {"count": 10, "queue": 128_000}}},
+}
+
 
 def _narrow(recipe: dict[str, Any], out: int) -> dict[str, Any]:
     """Return a recipe with hidden layers of 64 units in projector and predictor, for very small encoders."""
@@ -487,6 +582,7 @@ RECIPES: dict[str, dict[str, Any]] = {
     CONTINUE: FOR_WEIGHTS,
     ONE_CORE: FOR_ONE_CORE,
     ONE_GPU: FOR_ONE_GPU,
+    SMALL_VIT: FOR_SMALL_VIT,
     SAMPLES: OF_SAMPLES,
     "one-core-0.5": FIRST_ONE_CORE,
     "directpred": DIRECTPRED,
@@ -505,6 +601,9 @@ RECIPES: dict[str, dict[str, Any]] = {
     "barlow-twins": BARLOW,
     "vicreg": VICREG,
     "wmse": WMSE,
+    "dino": DINO,
+    "ijepa": IJEPA,
+    "mean-shift": MEAN_SHIFT,
     "directpred-narrow": _narrow(DIRECTPRED, 32),
     "isoloss-narrow": _narrow(ISOLOSS, 32),
     "raft-narrow": _narrow(RAFT, 32),

@@ -139,7 +139,9 @@ def _groups(path: str, model: type[BaseModel], kind: str = "", recipes: bool = T
             tag = tag_field(one) if len(inner) > 1 else None
             own = "" if tag is None else f"{tag}={one.model_fields[tag].default}"
             yield from _groups(
-                prefix + name + ("[]" if _is_list(field.annotation) else ".NAME" * (name == "terms")),
+                prefix
+                + name
+                + ("[]" if _is_list(field.annotation) else ".NAME" * (name in ("terms", "view_roles"))),
                 one,
                 own,
                 recipes,

@@ -10,11 +10,11 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from stopgrad.config import auto
-from stopgrad.config.recipes import MADE_FOR, NETWORKS, ONE_GPU, RECIPES
+from stopgrad.config.recipes import MADE_FOR, NETWORKS, ONE_GPU, RECIPES, small_vit
 from stopgrad.data.arrangement import Arrangement
 from stopgrad.data.augment.geometry import MIDDLE
 from stopgrad.networks.convnets import WIDTHS
-from stopgrad.networks.encoders import ON_PATCHES, SMALL, SMALL_IMAGE
+from stopgrad.networks.encoders import ON_PATCHES, SMALL, SMALL_IMAGE, patch_size
 from stopgrad.networks.patches import PATCHES
 from stopgrad.networks.stages import STAGES, stages_of
 
@@ -135,6 +135,8 @@ def moving_average(run: Situation, own: Nested) -> Nested:
 def shrinking(run: Situation, own: Nested) -> Nested:
     """Shrink large images once, when they are loaded. A teacher needs details that the encoder never sees."""
     size = own["view_size"]
+    if not run.side:
+        return {}
     stored = max(size * 3 // 2, auto.TEACHER_SIZE if own.get("details") else 0)
     return {"data": {"image_size": min(run.side, stored) if run.side > size else None}}
 
@@ -199,6 +201,21 @@ def first_stages(run: Situation, own: Nested) -> Nested:
     }
 
 
+def vit(run: Situation, own: Nested) -> Nested:
+    """Choose a small ViT with 8 x 8 patches, or 6 x 6 for little work, and views that suit the images."""
+    grid = 8 if run.is_ample else 6
+    patch = max(2, min(8, (run.side or 48) // grid))
+    size = run.chosen.get("view_size") or grid * patch
+    patch = patch_size(run.network or "") or max(2, size // grid)
+    size = run.chosen.get("view_size") or patch * max(grid, size // patch)
+    width, depth = (192, 6) if run.is_ample else (96, 3)
+    return {
+        "encoder": {"name": small_vit(patch, width, depth)},
+        "view_size": size,
+        "views": run.views(upright="moderate"),
+    }
+
+
 def convnet(run: Situation, own: Nested) -> Nested:
     """Choose the widest network for which the run is long enough: it needs a while to catch up."""
     shown = run.chosen.get("epochs", 0) * run.images or math.inf
@@ -250,6 +267,6 @@ RULES: dict[str, Callable[[Situation, Nested], Nested]] = {
     rule.__name__.replace("_", " "): rule
     for rule in (
         view_size, batch_size, full_batch, length, moving_average, shrinking, resnet, own_teacher,
-        patch_teacher, closed_forms, first_stages, convnet, small_views, middle,
+        patch_teacher, closed_forms, first_stages, vit, convnet, small_views, middle,
     )
 }  # fmt: skip

@@ -15,6 +15,7 @@ from stopgrad.config.messages import describe
 from stopgrad.config.optimizer import OptimizerSettings, ScheduleSettings
 from stopgrad.config.parse import merge
 from stopgrad.data.own_views import OwnViews
+from stopgrad.data.role_views import RoleViews, changed
 from stopgrad.data.sources import DataSettings
 from stopgrad.data.views import Views, preset
 from stopgrad.errors import UsageError
@@ -24,6 +25,7 @@ from stopgrad.methods.gradient import GradientSettings
 from stopgrad.methods.method import Method, Supervised
 from stopgrad.methods.pairing import Pair
 from stopgrad.methods.predictors import PredictorSettings
+from stopgrad.methods.roles import Roles, each_view
 from stopgrad.methods.self_training import SelfTraining
 from stopgrad.methods.target import Ema, ExtraTeacher, Target, Teacher
 from stopgrad.methods.terms import Terms
@@ -34,8 +36,8 @@ from stopgrad.networks.stages import STAGES, check_frozen
 from stopgrad.stored.formats import KEY, SETTINGS
 
 AXES = ("target", "predictor", "gradient", "pairing", "distance")
-OPTIONS = (*AXES, "teacher", "terms")
-"""The options of a method. Only the teacher and the terms may be missing."""
+OPTIONS = (*AXES, "teacher", "terms", "view_roles")
+"""The options of a method. Only the teacher, the terms and the roles of views may be missing."""
 
 
 class EvaluationSettings(Frozen):
@@ -113,6 +115,9 @@ class RunSettings(StoredSettings):
     """A network that the encoder also learns from, in addition to the method. null: none."""
     terms: Terms = None
     """Your own functions whose values are added to the loss, by name. null: none."""
+    view_roles: Roles = None
+    """The method's views by name: how many there are, how each differs from the run's views, and which
+    networks see it. null: view_count views, which both networks see."""
     self_training: SelfTraining | None = None
     """How images without a label are learned from. Only runs of `stopgrad finetune` have it."""
     recipe: str = "auto"
@@ -130,8 +135,8 @@ class RunSettings(StoredSettings):
     """How training images are changed at random: digits, mild, mild-unflipped, mild-turned, middle,
     middle-unflipped, middle-turned, moderate, reduced (moderate at three quarters of view_size), simclr-32,
     simclr-96, simclr-96-strong, byol-224, or a full list of operations. The papers' recipes use
-    directpred-32, directpred-96, isoloss-32, isoloss-96, raft-96, zhang2022-32, solo-learn-32 and
-    solo-learn-96. FILE.py:NAME is your own function."""
+    directpred-32, directpred-96, isoloss-32, isoloss-96, raft-96, zhang2022-32, solo-learn-32,
+    solo-learn-96, dino-224 and ijepa-224. FILE.py:NAME is your own function, or your list of them."""
     view_size: int = Field(ge=4)
     """Width and height in pixels of the images given to the encoder. Smaller images are faster."""
     view_scale: float = Field(1.0, ge=0.25, le=1)
@@ -206,7 +211,7 @@ class RunSettings(StoredSettings):
             given = [axis for axis, part in parts.items() if part is not None]
             if given:
                 raise ValueError(f"{given[0]}: method 'supervised' has no {given[0]}, remove it")
-            for extra in ("teacher", "terms"):
+            for extra in ("teacher", "terms", "view_roles"):
                 if getattr(self, extra) is not None:
                     raise ValueError(f"{extra}: method 'supervised' has no {extra}, remove it")
             if self.view_passes == "joint":
@@ -254,9 +259,9 @@ class RunSettings(StoredSettings):
 
     @property
     def views_per_image(self) -> int:
-        """Number of views that a step needs: `view_count`, unless the target has a number of its own."""
+        """Number of views that a step needs: `view_count`, unless the target or the roles have a number."""
         method = self.full_method
-        return method.views if isinstance(method, Method) else self.view_count
+        return method.views_per_image if isinstance(method, Method) else self.view_count
 
     @property
     def has_start(self) -> bool:
@@ -303,6 +308,23 @@ class RunSettings(StoredSettings):
         views = preset(self.views, round(self.view_scale * self.view_size))
         return views.for_bands() if self.data.spectral else views
 
+    def make_role_views(self, patch: int = 1) -> RoleViews | None:
+        """Our augmentations for each of the `view_roles`, if there are any; sides are whole patches."""
+        if self.view_roles is None or isinstance(self.views, OwnViews):
+            return None
+        views, each = self.make_views(), []
+        for number, role in enumerate(each_view(self.view_roles)):
+            size = views.size if role.size == 1 else patch * max(1, round(role.size * views.size / patch))
+            ops = views.second if number == 1 else views.first
+            each.append(changed(ops, size, role.area, role.strength == "weak", role.blur))
+        return RoleViews(tuple(each))
+
+    @property
+    def smallest_view(self) -> int:
+        """The side in pixels of the smallest of our views."""
+        roles = self.make_role_views()
+        return min(views.size for views in roles.each) if roles else self.make_views().size
+
 
 def validate(settings: Mapping[str, Any]) -> RunSettings:
     """Create `RunSettings` from a complete nested dictionary.
@@ -339,7 +361,7 @@ def facts_of(settings: RunSettings) -> dict[str, Any]:
         return {}
     if not isinstance(method, Method) or method.distance.of_batch or isinstance(method.target, Teacher):
         return {}
-    if isinstance(method.target, Ema) and method.target.centring is not None:
+    if getattr(method.target, "centring", None) is not None:
         return {}
     return {
         "stops_gradient": method.stops_gradient,

@@ -21,6 +21,7 @@ from stopgrad._utils.resize import PLAIN, Resize, resize_square
 from stopgrad.data.loaders import Loader, read_once, workers_for
 from stopgrad.data.own_views import CalledViews
 from stopgrad.data.parts import SamplePart
+from stopgrad.data.role_views import RoleViews, unpacked
 from stopgrad.data.sources import Part
 from stopgrad.data.views import Views, evaluation_view, scaled
 from stopgrad.data.workers import processes
@@ -103,7 +104,7 @@ class CalledBatches(Order):
         device: torch.device | str = "cpu", workers: int | None = None, count: int = 2,
     ) -> None:  # fmt: skip
         super().__init__(part, batch_size, seed, rank, world, device)
-        read = partial(_called, part, views, seed, count)
+        read, self._sizes = partial(_called, part, views, seed, count), views.sizes_of(count)
         # threads would share the global generators, and processes would each repeat the code's own one
         in_workers = views.repeats and processes.can_start(read)
         workers = (own_processors() if workers is None else workers) if in_workers else 0
@@ -113,7 +114,9 @@ class CalledBatches(Order):
         """See `Order.epoch`."""
         order = self.order(epoch)[start:]
         for index, views in zip(order, self._loader((epoch, row.tolist()) for row in order), strict=True):
-            yield Batch(index, send(views, self.device).unbind(), self._labels(index))
+            views = send(views, self.device)
+            each = unpacked(views, [(size, size) for size in self._sizes]) if self._sizes else views.unbind()
+            yield Batch(index, tuple(view.contiguous() for view in each), self._labels(index))
 
     def close(self) -> None:
         """See `Order.close`."""
@@ -140,7 +143,7 @@ class Batches(Order):
     def __init__(
         self,
         part: Part,
-        views: Views,
+        views: Views | RoleViews,
         batch_size: int,
         *,
         seed: int,
@@ -285,7 +288,9 @@ def _stacked(part: Part, task: tuple[int, list[int]]) -> Tensor:
     return batch.contiguous()
 
 
-def _crops(part: Part, views: Views, seed: int, count: int, task: tuple[int, list[int]]) -> Tensor:
+def _crops(
+    part: Part, views: Views | RoleViews, seed: int, count: int, task: tuple[int, list[int]]
+) -> Tensor:
     """Return the crops of all views, uint8 (B,V,C,S,S), for an epoch and the images of a batch."""
     epoch, rows = task
     drawn = ((i, views.crops(i, seed=seed, epoch=epoch, count=count)) for i in rows)
@@ -296,5 +301,12 @@ def _crops(part: Part, views: Views, seed: int, count: int, task: tuple[int, lis
 
 
 def _called(part: Part, views: CalledViews, seed: int, count: int, task: tuple[int, list[int]]) -> Tensor:
-    """Return a user's views (V,B,...), for an epoch and the inputs of a batch."""
+    """Return a user's views (V,B,...), for an epoch and the inputs of a batch.
+
+    Views of several sizes come as (B, C, pixels of all views).
+    """
+    if views.sizes_of(count):
+        return torch.cat(
+            [view.flatten(2) for view in views.sized(part, task[1], count, seed, task[0])], dim=2
+        )
     return views.stacked(part, task[1], count, seed, task[0]).contiguous()

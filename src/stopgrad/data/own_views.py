@@ -9,6 +9,7 @@ Legend: B inputs, V views, C channels, H W image, S view size.
 import warnings
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
+from itertools import cycle, islice
 from typing import Any, ClassVar, Literal, Self
 
 import numpy as np
@@ -67,6 +68,10 @@ class PerView:
         is_list = isinstance(views, list | tuple) and views and all(map(is_code, views))
         return cls(tuple(views)) if is_list else views
 
+    def repeated(self, counts: Sequence[int]) -> "PerView":
+        """Return these callables, each so many times."""
+        return PerView(tuple(make for make, n in zip(self.transforms, counts, strict=True) for _ in range(n)))
+
     def __call__(self, given: Any) -> list[Any]:
         """Return a view of each callable. They get copies, since one may change its input."""
         return [
@@ -82,6 +87,8 @@ class CalledViews:
         takes: what the code gets. A tensor is float32 (C, H, W) in [0, 1].
         size: S, to which views of images are resized.
         per_call: how many views a call returns.
+        sizes: their sides, if they differ. A training keeps these, and evaluations use ``size`` for all.
+        repeated: how many views each of a `PerView` makes, if these are not one each.
         undone: the ``Normalize`` in the code, if any. It is undone, since the encoder normalises its images.
         repeats: whether the same seeds give the same views. If not, the code has a generator of its own.
     """
@@ -94,6 +101,8 @@ class CalledViews:
     per_call: int = 1
     undone: Normalisation | None = None
     repeats: bool = True
+    sizes: tuple[int, ...] = ()
+    repeated: tuple[int, ...] = ()
 
     @classmethod
     def tried_on(cls, part: Part, settings: OwnViews, size: int) -> Self:
@@ -110,10 +119,13 @@ class CalledViews:
             applied = applied_by(lambda: views._calls(part, 1))
         repeats = all(map(torch.equal, (v for call in again for v in call), (v for c in calls for v in c)))
         views = replace(views, per_call=len(calls[0]), repeats=repeats)
-        if any(one.shape != call[0].shape for call in calls for one in call):
+        if not isinstance(part, SamplePart) and len(set(sizes := _sides_of(calls))) > 1:
+            views = replace(views, sizes=sizes)
+        elif any(one.shape != call[0].shape for call in calls for one in call):
             shapes = " and ".join(sorted({str(tuple(one.shape)) for call in calls for one in call})[:2])
             raise UsageError(
-                f"views: the views of an input must have one shape, but {settings.code} gives {shapes}"
+                f"views: {settings.code} gives {shapes}, but the views of an input must have one shape, or "
+                "be square images whose sizes are the same in every call"
             )
         if isinstance(part, SamplePart):
             return views
@@ -127,6 +139,39 @@ class CalledViews:
     def at_size(self, size: int) -> Self:
         """Return these views, resized to ``size`` pixels."""
         return replace(self, size=size)
+
+    def for_roles(self, counts: Sequence[int], are_alike: bool) -> Self:
+        """Return these views for a method whose roles have ``counts`` views. All may be ``alike`` in pixels.
+
+        Raises:
+            UsageError: unless the code gives all views, has a callable for each role, or one serves for all.
+        """
+        if self.per_call == sum(counts) and (all(counts) or self.per_call != len(counts)):
+            return self
+        if isinstance(self.code, PerView) and self.per_call == len(counts):
+            each = zip(self.sizes, counts, strict=False)
+            sizes = tuple(size for size, count in each for _ in range(count))
+            return replace(self, sizes=sizes, repeated=tuple(counts), per_call=sum(counts))
+        if self.per_call == 1 and are_alike:
+            return self
+        raise UsageError(
+            f"views: the method has {sum(counts)} views in {len(counts)} roles, but {self.settings.code} "
+            f"gives {self.per_call}; return them all, give a list with a callable for each role, or "
+            "change view_roles"
+        )
+
+    def sizes_of(self, count: int) -> list[int]:
+        """Return the sides of the first ``count`` views of a training; nothing if all have ``size``."""
+        return list(islice(cycle(self.sizes), count))
+
+    def sized(self, part: Part, rows: Sequence[int], count: int, seed: int, epoch: int) -> list[Tensor]:
+        """Return the first ``count`` views of some images, each (B, C, S, S) with its own side."""
+        with generators_kept(), part.read_ahead(rows):
+            each = [self._views(part, row, count, seed, epoch) for row in rows]
+        sizes = enumerate(self.sizes_of(count))
+        return [
+            self.at_size(size).finished([own[view] for own in each], part.channels) for view, size in sizes
+        ]
 
     def of_part(
         self,
@@ -196,7 +241,12 @@ class CalledViews:
             source = source / 255 if self.takes == "tensor" else source.clone()  # the code may change it
             source = source.numpy() if self.takes == "array" else source
         with self.settings.blamed(), torch.no_grad():
-            made = self.code(source, **self.options)
+            code = (
+                self.code.repeated(self.repeated)
+                if self.repeated and isinstance(self.code, PerView)
+                else self.code
+            )
+            made = code(source, **self.options)
         views = list(made) if isinstance(made, list | tuple) else [made]
         if not views or not all(map(is_input, views)):
             raise UsageError(
@@ -238,6 +288,13 @@ class CalledViews:
                 f"views: {self.settings.code} gives values from {images.min():.3g} to {images.max():.3g}, "
                 "but images are in [0, 1]; leave out any normalisation, which the encoder does itself"
             )
+
+
+def _sides_of(calls: Sequence[Sequence[Tensor]]) -> tuple[int, ...]:
+    """Return the side of each view of a call; nothing unless all are squares, and the same in every call."""
+    shapes = {tuple(tuple(view.shape[-2:]) for view in call) for call in calls}
+    first = shapes.pop()
+    return () if shapes or any(len(set(shape)) > 1 for shape in first) else tuple(shape[0] for shape in first)
 
 
 def as_tensor(view: Any, is_sample: bool = False) -> Tensor:

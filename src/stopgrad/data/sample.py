@@ -20,6 +20,7 @@ from stopgrad.data.decoding.decode import shrink_to
 from stopgrad.data.drawings import drawings
 from stopgrad.data.own_views import AnyViews, CalledViews
 from stopgrad.data.parts import SamplePart, fixed_permutation
+from stopgrad.data.role_views import RoleViews
 from stopgrad.data.sources import Dataset
 from stopgrad.data.views import Views, evaluation_view
 
@@ -40,8 +41,13 @@ class ViewSample:
     """The inputs (N, *), if the images are drawings of them."""
 
     @classmethod
-    def of(cls, dataset: Dataset, views: AnyViews, resize: Resize, seed: int) -> "ViewSample":
-        """Read a fixed choice of the training images; of the validation images for a stream."""
+    def of(
+        cls, dataset: Dataset, views: AnyViews, resize: Resize, seed: int, roles: RoleViews | None = None
+    ) -> "ViewSample":
+        """Read a fixed choice of the training images; of the validation images for a stream.
+
+        With ``roles``, the views are the first and the last of these.
+        """
         part, images, crops = dataset.train, [], []
         if part.is_stream:
             part = dataset.val
@@ -56,9 +62,10 @@ class ViewSample:
                 image = part.read(row, partial(shrink_to, views.size))
                 images.append(evaluation_view(image[None], views.size, resize))
                 if place < COLUMNS and isinstance(views, Views):
-                    crops.append(views.crops(row, seed=seed, epoch=0).cut(image))
+                    crops.append((roles or views).crops(row, seed=seed, epoch=0).cut(image))
         if isinstance(views, Views):
-            shown = torch.stack(views.finish(torch.stack(crops), rows[:COLUMNS], seed=seed, epoch=0))
+            made = (roles or views).finish(torch.stack(crops), rows[:COLUMNS], seed=seed, epoch=0)
+            return cls(torch.cat(images), tuple(view.clamp(0, 1) for view in made[:: max(1, len(made) - 1)]))
         return cls(torch.cat(images), () if shown is None else shown.clamp(0, 1).unbind())
 
     @classmethod

@@ -111,7 +111,7 @@ class Views(Frozen):
 
         The worker process that decodes the image calls this. :meth:`finish` does the rest in batches.
         """
-        return Crops([self._ops(view) for view in range(count)], self.size, index, seed, epoch)
+        return Crops([self._ops(view) for view in range(count)], [self.size] * count, index, seed, epoch)
 
     def first_crops(self, images: Sequence[Tensor], index: Tensor, *, seed: int, epoch: int) -> Tensor:
         """Cut the first of the :meth:`crops` out of B decoded images: uint8 (B, 1, C, S, S)."""
@@ -129,10 +129,12 @@ class Views(Frozen):
             UsageError: if ``crops`` are not uint8 (B, V, C, S, S), or ``index`` is not (B,).
         """
         _check(crops, index, 5)
-        return tuple(
-            self._chain(view, own, index, seed, epoch, cropped=True)
-            for view, own in enumerate(crops.unbind(dim=1))
-        )
+        each = enumerate(crops.unbind(dim=1))
+        return tuple(self.finish_one(view, own, index, seed=seed, epoch=epoch) for view, own in each)
+
+    def finish_one(self, view: int, crops: Tensor, index: Tensor, *, seed: int, epoch: int) -> Tensor:
+        """Do `finish` for the crops (B, C, S, S) of one view."""
+        return self._chain(view, crops, index, seed, epoch, cropped=True)
 
     def for_bands(self) -> Self:
         """Return these views without greyscale, hue, saturation and solarisation, which distort spectra."""
@@ -194,8 +196,10 @@ class Crops:
     Call :meth:`shrink` to learn how small the image may be decoded, then :meth:`cut`.
     """
 
-    def __init__(self, ops: Sequence[tuple[Op, ...]], size: int, index: int, seed: int, epoch: int) -> None:
-        self._ops, self._size = ops, size
+    def __init__(
+        self, ops: Sequence[tuple[Op, ...]], sizes: Sequence[int], index: int, seed: int, epoch: int
+    ) -> None:
+        self._ops, self._sizes = ops, sizes
         self._index, self._seed, self._epoch = torch.tensor([index]), seed, epoch
         self._full: tuple[int, int] | None = None
         self._drawn: list[tuple[RandomResizedCrop, Params] | None] = []
@@ -206,16 +210,20 @@ class Crops:
         It is the largest that leaves all sides of all crops at least as long as those of the views.
         """
         self._draw(height, width)
-        sides = [side for drawn in self._drawn if drawn for side in drawn[1]["box"][0, 2:].tolist()]
+        ratios = [min(own[1]["box"][0, 2:].tolist()) // own[0].size for own in self._drawn if own]
         if None not in self._drawn:  # views without a crop need the full image
-            self._factor = next(k for k in (8, 4, 2, 1) if k == 1 or min(sides) >= k * self._size)
+            self._factor = next(k for k in (8, 4, 2, 1) if k == 1 or min(ratios) >= k)
         return self._factor
 
     def cut(self, image: Tensor) -> Tensor:
         """Cut out the crops, uint8 (V, C, S, S), from an image (C, H, W), full size or shrunk."""
+        return torch.stack(self.pieces(image))
+
+    def pieces(self, image: Tensor) -> list[Tensor]:
+        """Return what `cut` stacks: uint8 (C, S, S) for each view."""
         if self._full is None:
             self._draw(*image.shape[-2:])
-        return torch.stack([self._piece(image, drawn) for drawn in self._drawn])
+        return [self._piece(image, *own) for own in zip(self._drawn, self._sizes, strict=True)]
 
     def _draw(self, height: int, width: int) -> None:
         self._full, self._drawn, self._factor = (height, width), [], 1
@@ -226,9 +234,9 @@ class Crops:
                 None if crop is None else (crop, crop.sample(draws.within(_names(ops)[0]), height, width))
             )
 
-    def _piece(self, image: Tensor, drawn: tuple[RandomResizedCrop, Params] | None) -> Tensor:
+    def _piece(self, image: Tensor, drawn: tuple[RandomResizedCrop, Params] | None, size: int) -> Tensor:
         if drawn is None:
-            return resize_square(image[None], self._size)[0]
+            return resize_square(image[None], size)[0]
         crop, params = drawn
         if image.shape[-2:] != self._full:
             params = {**params, "box": _divided(params["box"], self._factor)}
@@ -397,6 +405,8 @@ _PRESETS: dict[str, tuple[Callable[[int], Views], int]] = {
     "isoloss-96": (partial(_simclr, strength=1.0, smallest=0.08, interpolation="bicubic"), 96),
     "raft-96": (partial(_simclr, strength=1.0, smallest=0.08), 96),
     "zhang2022-32": (partial(_simclr, blur=0.0, interpolation="bicubic"), 32),
+    "dino-224": (partial(_byol, interpolation="bicubic"), 224),
+    "ijepa-224": (partial(_mild, flip=0.0), 224),
     "solo-learn-32": (partial(_byol, blurred=False, interpolation="bicubic"), 32),
     "solo-learn-96": (partial(_byol, interpolation="bicubic"), 96),
 }
@@ -422,7 +432,8 @@ def preset(name: str, size: int | None = None) -> Views:
     - ``simclr-96-strong``: the same with colour jitter at full strength.
     - ``byol-224``: the two different views of Grill et al. 2020 (BYOL), table 6.
     - ``directpred-32``, ``directpred-96``, ``isoloss-32``, ``isoloss-96``, ``raft-96``, ``zhang2022-32``,
-      ``solo-learn-32``, ``solo-learn-96``: those of the papers' recipes, see docs/reference/recipes.md.
+      ``solo-learn-32``, ``solo-learn-96``, ``dino-224``, ``ijepa-224``: those of the papers' recipes, see
+      docs/reference/recipes.md.
 
     Raises:
         UsageError: for an unknown name.

@@ -21,6 +21,7 @@ from stopgrad.data.own_views import CalledViews, FirstViews, PerView
 from stopgrad.data.sources import DataSettings, load_dataset
 from stopgrad.data.sources.in_memory import Images, holds_images, is_settings
 from stopgrad.errors import UsageError
+from stopgrad.methods.catalog import entry_of
 from stopgrad.runs.images import with_changes
 
 
@@ -42,7 +43,7 @@ def own_inputs(data: Any, views: Any, has_module: bool) -> OwnInputs:
         return OwnInputs(data, views, False)
     named = data["name"] if is_settings(data) else data
     items = named.images if isinstance(named, Images) else named
-    is_own = is_code(views) or is_reference(views)
+    is_own = is_code(views) or is_reference(views) or isinstance(views, list | tuple)
     if (yielded := Yielded.found_in(items, named.column if isinstance(named, Images) else None)) is None:
         has_axes = isinstance(named, Images) and named.axes is not None
         return OwnInputs(data, views, has_module and is_own and not has_axes and not _are_images(items))
@@ -78,7 +79,9 @@ def with_own_inputs(given: Mapping[str, Any]) -> dict[str, Any]:
     views = CalledViews.tried_on(
         load_dataset(data, most=8, in_memory=False).train, own_views(given["views"]), 0
     )
-    follow: dict[str, Any] = {"view_count": views.per_call} if views.per_call > 1 else {}
+    follow: dict[str, Any] = (
+        {"view_count": views.per_call} if views.per_call > 1 and not _has_roles(given) else {}
+    )
     if isinstance(store := getattr(data.opened.images, "store", None), SampleStore):
         fixed: dict[str, Any] = {"encoder": {"shape": tuple(store.values.shape[1:])}}
         if given.get("recipe", "auto") == "auto":
@@ -87,6 +90,12 @@ def with_own_inputs(given: Mapping[str, Any]) -> dict[str, Any]:
         follow |= {"precision": "fp32", "encoder": {"last_layer": "trained"}}
         return merge(follow, merge(given, fixed))
     return merge({**follow, **({"view_size": views.size} if views.size else {})}, given)
+
+
+def _has_roles(given: Mapping[str, Any]) -> bool:
+    method = given.get("method")
+    usual = getattr(entry_of(method).method, "view_roles", None) if isinstance(method, str) else None
+    return bool(given.get("view_roles", usual))
 
 
 def _are_images(items: Any) -> bool:

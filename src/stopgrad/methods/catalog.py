@@ -11,9 +11,9 @@ from typing import NamedTuple
 from stopgrad._utils.frozen import Frozen
 from stopgrad._utils.own_names import OWN, is_reference
 from stopgrad.errors import unknown
+from stopgrad.methods.dino import dino, dino_centering
 from stopgrad.methods.distances import (
     BarlowTwins,
-    CrossEntropy,
     Decorrelation,
     Euclidean,
     InfoNce,
@@ -27,6 +27,8 @@ from stopgrad.methods.distances import (
     WhitenedMse,
 )
 from stopgrad.methods.gradient import Decomposed, StraightThrough, Tangential
+from stopgrad.methods.ijepa import ijepa
+from stopgrad.methods.mean_shift import mean_shift
 from stopgrad.methods.method import Method, Supervised
 from stopgrad.methods.pairing import INVERSE, MIRROR, SYMMETRIC, Pair, both_ways, raft_pairs
 from stopgrad.methods.predictors import (
@@ -202,10 +204,15 @@ CATALOG: dict[str, Entry] = {
         Entry("sigreg", batch_loss.but(distance=SigReg()),
               "LeJEPA: squared error of the views, and SIGReg, which keeps the vectors Gaussian",
               "section 5.1, Algorithm 2", "Balestriero and LeCun 2025", "balestriero2025lejepa"),
-        Entry("dino-centering",
-              byol.but(target=Ema(tau=0.996, centring=0.9), predictor=Identity(), distance=CrossEntropy()),
+        Entry("dino", dino, "DINO: large and small crops, prototypes, a centred and sharpened EMA target",
+              "section 3.1, Algorithm 1", "Caron et al. 2021", "caron2021dino", "dino"),
+        Entry("dino-centering", dino_centering,
               "DINO's loss on a projection: centred and sharpened EMA target",
               "section 3.1, Eqs. 1 and 4", "Caron et al. 2021", "caron2021dino"),
+        Entry("ijepa", ijepa, "I-JEPA: predict the EMA target's tokens of hidden blocks from the others",
+              "section 3", "Assran et al. 2023", "assran2023ijepa", "ijepa"),
+        Entry("mean-shift", mean_shift, "Mean shift: BYOL towards the neighbours of a weak view's target",
+              "section 3, Eq. 1", "Koohpayegani et al. 2021", "koohpayegani2021msf", "mean-shift"),
         Entry("patches", taught.but(target=Teacher(name=PATCHES)),
               "Tell from two crops of a photograph which small patterns are where in it",
               "section 3", "Gidaris et al. 2020", "gidaris2020bownet"),

@@ -11,9 +11,9 @@ from stopgrad.methods.gradient import Decomposed
 from stopgrad.methods.pairing import INVERSE, MIRROR, SYMMETRIC, Node
 from stopgrad.methods.predictors import Identity, Linear, Mlp
 from stopgrad.methods.predictors.spectral import SpectralRule
-from stopgrad.methods.target import Ema, Expectation, Memory, Teacher
+from stopgrad.methods.target import Expectation, Memory, Teacher
 
-PULLING = ("cosine", "squared-l2", "euclidean")
+PULLING = ("cosine", "squared-l2", "euclidean", "smooth-l1", "neighbours")
 """Distances that only pull a query towards its key."""
 
 OF_KIND = {
@@ -69,6 +69,10 @@ OF_KIND = {
     "cross-entropy": "With centring alone, all outputs would become uniform. With sharpening alone, one "
     "dimension would dominate. Together, they prevent both kinds of collapse (Caron et al. 2021, section "
     "5.3).",
+    "transformer": "The predictor is told which patches to predict. The paper relies on the moving average "
+    "and the stop-gradient to prevent a collapse, and has no theory for it (Assran et al. 2023, section 2).",
+    "neighbours": "The neighbours pull similar images together, and nothing pushes others apart. With one "
+    "neighbour the method is BYOL, and it relies on the same parts (Koohpayegani et al. 2021, section 3).",
 }
 """Texts for targets, gradients, predictors and distances that hold in every combination, by their kind."""
 
@@ -118,8 +122,8 @@ def _of_stopping(method: Any) -> Iterator[str]:
         )
     target = method.target
     slow = isinstance(target, Memory | Expectation | Teacher)
-    centred = isinstance(target, Ema) and target.centring is not None
-    if not isinstance(method.predictor, Identity) or slow or centred:
+    centred = getattr(target, "centring", None) is not None
+    if not isinstance(method.predictor, Identity) or slow or centred or method.roles[0].predicts_tokens:
         return
     if any(pair.weight < 0 for pair in method.pairing):
         yield (

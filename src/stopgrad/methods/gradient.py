@@ -3,6 +3,7 @@
 Legend: B batch, D width, V views; nodes are (B, D).
 """
 
+from collections.abc import Sequence
 from typing import Annotated, ClassVar, Literal
 
 import torch
@@ -68,6 +69,16 @@ class GradientRule(Frozen):
         """Return the mean of `term` over all pairs of different views; queries and keys are (V, B, D)."""
         return distance.across(queries, keys)
 
+    def among(
+        self,
+        distance: Distance,
+        queries: Sequence[Tensor],
+        keys: Sequence[Tensor],
+        pairs: Sequence[tuple[int, int]],
+    ) -> Tensor:
+        """Return the mean of `term` over some ``pairs`` of a query and a key, see `Distance.among`."""
+        return distance.among(queries, keys, pairs)
+
     def explain(self) -> str:
         """Return a sentence on how the gradient is changed, with a space before it, or an empty text."""
         return ""
@@ -102,6 +113,16 @@ class Tangential(GradientRule):
 
     def across(self, distance: Distance, queries: Tensor, keys: Tensor) -> Tensor:
         return distance.across(tangential(unit(queries)), tangential(unit(keys)))
+
+    def among(
+        self,
+        distance: Distance,
+        queries: Sequence[Tensor],
+        keys: Sequence[Tensor],
+        pairs: Sequence[tuple[int, int]],
+    ) -> Tensor:
+        own, others = ([tangential(unit(x)) for x in views] for views in (queries, keys))
+        return distance.among(own, others, pairs)
 
     def explain(self) -> str:
         return " Gradient: by q/||q|| and k/||k||, the tangential part only."

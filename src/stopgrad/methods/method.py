@@ -8,8 +8,9 @@ the encoder's vector, and T_v the features that a teacher gives x_v.
 """
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Sequence
-from typing import Literal, NamedTuple, Self
+from collections.abc import Callable, Mapping, Sequence
+from itertools import groupby
+from typing import Any, Literal, NamedTuple, Self
 
 import torch
 from pydantic import Field, model_validator
@@ -19,18 +20,22 @@ from torch.func import functional_call
 from stopgrad._utils.frozen import Frozen
 from stopgrad._utils.own import Own
 from stopgrad._utils.ranks import all_gather_with_grad
+from stopgrad.errors import UsageError
 from stopgrad.methods.distances import Cosine, Distance, DistanceSettings
 from stopgrad.methods.expectations import expectations
 from stopgrad.methods.gradient import Decomposed, Exact, GradientRule, GradientSettings, Tangential
 from stopgrad.methods.own import own_code
-from stopgrad.methods.pairing import CROSS_VIEW, Node, Pair, as_sum
+from stopgrad.methods.pairing import CROSS_VIEW, SAME_VIEW, Node, Pair, as_sum
 from stopgrad.methods.predictors import Identity, Mlp, OwnPredictor, Predictor, PredictorSettings
-from stopgrad.methods.target import Expectation, ExtraTeacher, Same, Target, Teacher
+from stopgrad.methods.role_rules import NO_MASK, check_roles, view_pairs
+from stopgrad.methods.roles import Roles, View, each_view, split_views
+from stopgrad.methods.target import Ema, Expectation, ExtraTeacher, Same, Target, Teacher
+from stopgrad.methods.target_modules import EmaTarget
 from stopgrad.methods.terms import Terms
 from stopgrad.networks.encoders import Encoder
-from stopgrad.networks.heads import ProjectorSettings, build_projector
+from stopgrad.networks.heads import ProjectorSettings, PrototypeHead, build_projector
 
-_EXACT = Exact()
+_EXACT, _PLAIN = Exact(), View()
 
 
 class Branch(NamedTuple):
@@ -46,10 +51,24 @@ class Branch(NamedTuple):
     taught: Tensor = torch.empty(0)
 
 
+class Tokens(NamedTuple):
+    """The tokens of each masked view: p and t (B, T, D) of the hidden patches at ``positions`` (B, T).
+
+    z is (B, K, D) for the K patches of the context if the predictor takes positions, and else like p.
+    """
+
+    z: tuple[Tensor, ...]
+    p: tuple[Tensor, ...]
+    t: tuple[Tensor, ...]
+    positions: tuple[Tensor, ...]
+
+
 class Nodes(NamedTuple):
     """The results of one forward pass. The diagnostics read the same tensors as the loss.
 
-    ``indices`` holds the positions of the images in the training set, int64 (B,), if they are known.
+    ``indices`` holds the positions of the images in the training set, int64 (B,), if they are known. h, z
+    and p have an entry for each view that the online network sees, and t for each that the target sees. With
+    prototypes, t has their scores. If the loss compares ``tokens``, z, p and t are the means of these.
     """
 
     loss: Tensor
@@ -58,6 +77,7 @@ class Nodes(NamedTuple):
     p: tuple[Tensor, ...]
     t: tuple[Tensor, ...]
     indices: Tensor | None = None
+    tokens: Tokens | None = None
 
 
 class Learner(nn.Module, ABC):
@@ -120,6 +140,10 @@ class Method(Frozen):
     The pairing names two views. With a larger ``view_count``, the loss is its mean over all ordered pairs of
     different views. With ``view_passes="joint"``, all views pass through the networks as one batch.
 
+    ``views`` gives the method its own views: a list or a dictionary of `View`, your own callable, a list of
+    callables, or the name of ours. Roles are kept in ``view_roles``. The loss is then the mean over the pairs
+    of views that the networks see. ``projector`` has settings of the projector that come before a recipe's.
+
     Examples:
         >>> simsiam = Method(predictor=Mlp(hidden=64))
         >>> mirror = simsiam.but(pairing=(Pair(query="z1", key="p(t2)"), Pair(query="z2", key="p(t1)")))
@@ -136,9 +160,33 @@ class Method(Frozen):
     terms: Terms = None
     view_count: int = Field(2, ge=2)
     view_passes: Literal["separate", "joint"] = "separate"
+    view_roles: Roles = None
+    views: Any = Field(None, exclude=True)
+    projector: ProjectorSettings | None = None
+
+    @model_validator(mode="before")
+    @classmethod
+    def _with_roles(cls, given: Any) -> Any:
+        """Take the roles out of ``views``. Hidden tokens are compared within their view."""
+        if not isinstance(given, Mapping) or given.get("views") is None:
+            return given
+        own = {**given, "views": None, **split_views(given["views"])}
+        is_masked = any(
+            isinstance(r, View) and r.predicts_tokens for r in (own.get("view_roles") or {}).values()
+        )
+        return (
+            {**own, "pairing": SAME_VIEW}
+            if is_masked and own.get("pairing", CROSS_VIEW) == CROSS_VIEW
+            else own
+        )
 
     @model_validator(mode="after")
     def _has_the_views(self) -> Self:
+        if self.view_roles is not None:
+            check_roles(self)
+            return self
+        if self.predictor.takes_positions:
+            raise ValueError(NO_MASK)
         if isinstance(self.target, Expectation) and self.view_count != 2:
             raise ValueError("view_count: the target 'expectation' has its own views; set target.views")
         if isinstance(self.target, Expectation) and self.view_passes == "joint":
@@ -152,8 +200,8 @@ class Method(Frozen):
     @model_validator(mode="after")
     def _fits(self) -> Self:
         gradient, distance = self.gradient, self.distance
-        if not self.pairing:
-            raise ValueError("pairing: needs at least one pair")
+        if not self.pairing and not self.terms:
+            raise ValueError("pairing: needs at least one pair, unless terms are the whole loss")
         if self.teacher is not None and isinstance(self.target, Teacher):
             raise ValueError("teacher: the target is a teacher already; remove one of them")
         if isinstance(gradient, Tangential) and not distance.normalises:
@@ -188,6 +236,10 @@ class Method(Frozen):
         Raises:
             UsageError: if ``images`` or ``teacher`` is needed and missing.
         """
+        if self.view_roles is not None:
+            from stopgrad.methods.role_learner import RoleLearner
+
+            return RoleLearner(self, encoder, projector, images, teacher)
         return SiameseLearner(self, encoder, projector, images, teacher)
 
     def loss(
@@ -198,15 +250,20 @@ class Method(Frozen):
         predictor: nn.Module | None = None,
         inverse: nn.Module | None = None,
         distance: Distance | None = None,
+        scores: Callable[[Sequence[Tensor]], Sequence[Tensor]] | None = None,
     ) -> Tensor:
         """Compute the scalar loss of a batch from its nodes.
 
         Args:
-            z, p, t: the nodes, each with one tensor (B, D) per view, for two views or more.
+            z, p, t: the nodes, each with one tensor (B, D) per view, for two views or more. With roles, z and
+                p are of the views that the online network sees, and t of those that the target sees.
             predictor, inverse: the networks that the pairing calls as ``p()`` and ``inv()``; needed if it
                 calls them. ``predictor`` is also needed if `calls_predictor` is true.
             distance: replaces the method's own in this step.
+            scores: turns the predictions into the scores of prototypes, which ``t`` has already.
         """
+        if not self.pairing:
+            return z[0].new_zeros(())
         distance = self.distance if distance is None else distance
         if self.stops_gradient:
             t = [tv.detach() for tv in t]
@@ -215,7 +272,8 @@ class Method(Frozen):
         }  # fmt: skip
         if not self._predictor_learns_separately:
             p = [self.gradient.prediction(zv, pv) for zv, pv in zip(z, p, strict=True)]
-            return self._sum(_Values(functions, z=z, p=p, t=t), distance, self.gradient)
+            p = p if scores is None else scores(p)
+            return self._sum(_Values(functions, **self.by_view(z=z, p=p, t=t)), distance, self.gradient)
         assert predictor is not None
         fixed = _fixed(predictor)
         constant = {"p": fixed, "inv": None if inverse is None else _fixed(inverse)}
@@ -225,6 +283,16 @@ class Method(Frozen):
         own = [predictor(zv) for zv in z]
         predictor_loss = self._sum(_Values(functions, z=z, p=own, t=t), distance, _EXACT)
         return encoder_loss + predictor_loss
+
+    def by_view(self, **nodes: Sequence[Tensor]) -> dict[str, Sequence[Tensor | None]]:
+        """Return nodes with an entry for every view: None where their network does not see it."""
+        if self.view_roles is None:
+            return dict(nodes)
+        placed: dict[str, Sequence[Tensor | None]] = {}
+        for letter, seen in nodes.items():
+            rest = list(seen)
+            placed[letter] = [rest.pop(0) if role.has(letter) else None for role in self.roles]
+        return placed
 
     def _sum(self, values: "_Values", distance: Distance, gradient: GradientRule) -> Tensor:
         """Add up the weighted terms of the pairing."""
@@ -238,6 +306,8 @@ class Method(Frozen):
             basic = query.at(key.view) if gradient.of_batch else query
             return gradient.term(distance, rows(query), rows(key), rows(basic))
 
+        if self.view_roles is not None:
+            return self._sum_of_roles(rows, distance, gradient)
         stacks: dict[Node, Tensor] = {}
 
         def stacked(node: Node) -> Tensor:
@@ -256,6 +326,22 @@ class Method(Frozen):
         terms = [pair.weight * term(Node.read(pair.query), Node.read(pair.key)) for pair in self.pairing]
         return torch.stack(terms).sum()
 
+    def _sum_of_roles(
+        self, rows: Callable[[Node], Tensor], distance: Distance, gradient: GradientRule
+    ) -> Tensor:
+        """Add up the terms of the pairing, each a mean over its `view_pairs`; equal ones only once."""
+        weights: dict[tuple[Node, Node, tuple[tuple[int, int], ...]], float] = {}
+        for pair, views in zip(self.pairing, view_pairs(self), strict=True):
+            term = Node.read(pair.query).at(0), Node.read(pair.key).at(0), views
+            weights[term] = weights.get(term, 0.0) + pair.weight
+        terms = []
+        for (query, key, views), weight in weights.items():
+            own, others = sorted({u for u, _ in views}), sorted({v for _, v in views})
+            queries, keys = [rows(query.at(u)) for u in own], [rows(key.at(v)) for v in others]
+            pairs = [(own.index(u), others.index(v)) for u, v in views]
+            terms.append(weight * gradient.among(distance, queries, keys, pairs))
+        return torch.stack(terms).sum()
+
     @property
     def _predictor_learns_from_queries(self) -> bool:
         """Whether any query uses the predictor; also true if no predictor is learned."""
@@ -271,11 +357,20 @@ class Method(Frozen):
     def without_own_parts(self) -> Self:
         """Return a method with the same encoder and projector that needs none of the user's code."""
         plain = {"target": Same(), "predictor": Identity(), "distance": Cosine()}
-        return self.but(terms=None, **{name: plain[name] for name in plain.keys() & self.own_parts.keys()})
+        parts = {name: plain[name] for name in plain.keys() & self.own_parts.keys()}
+        usual = SAME_VIEW if self.roles[0].predicts_tokens else CROSS_VIEW
+        return self.but(terms=None, pairing=self.pairing or usual, **parts)
 
     @property
-    def views(self) -> int:
+    def roles(self) -> list[View]:
+        """The role of each view. Without ``view_roles``, both networks see all views."""
+        return each_view(self.view_roles) or [_PLAIN] * self.views_per_image
+
+    @property
+    def views_per_image(self) -> int:
         """Number of views of each image that a step needs."""
+        if self.view_roles is not None:
+            return len(each_view(self.view_roles))
         return self.target.views if isinstance(self.target, Expectation) else self.view_count
 
     @property
@@ -300,11 +395,17 @@ class Method(Frozen):
 
     def explain(self) -> str:
         """The equations of the method, in one paragraph."""
-        terms = as_sum(self.pairing)
-        if self.view_count > 2:
+        terms, count = as_sum(self.pairing) if self.pairing else "0", self.views_per_image
+        if self.view_roles is not None and any(len(views) > 1 for views in view_pairs(self)):
+            terms += ", as a mean over all such pairs of views that the networks see"
+        elif self.view_count > 2:
             terms += ", as a mean with all pairs of different views in place of 1 and 2"
         terms += "".join(f", plus {term}" for term in (self.terms or {}).values())
-        views = "1, 2" if self.views == 2 else f"1 to {self.views}"
+        views = {1: "1", 2: "1, 2"}.get(count, f"1 to {count}")
+        if self.view_roles is not None:
+            views += f" ({'; '.join(role.explain() for role in self.view_roles.values() if role.count)})"
+        if self.projector is not None and self.projector.kind == "prototypes":
+            terms += ", with each p and t replaced by its cosines with the prototypes"
         inverse = ", inv another such network" if "inv" in self.functions else ""
         return (
             f"L = {terms}, where {self.distance.formula()}; z_v = g(f(x_v)) for views v = {views}; "
@@ -327,14 +428,16 @@ class _Values:
     """The values of nodes, each computed once, when it is first needed."""
 
     def __init__(
-        self, functions: dict[str, Callable[[Tensor], Tensor] | None], **letters: Sequence[Tensor]
+        self, functions: dict[str, Callable[[Tensor], Tensor] | None], **letters: Sequence[Tensor | None]
     ) -> None:
         self._functions, self._letters, self.views = functions, letters, len(letters["z"])
         self._known: dict[Node, Tensor] = {}
 
     def __getitem__(self, node: Node) -> Tensor:
         if not node.functions:
-            return self._letters[node.letter][node.view - 1]
+            value = self._letters[node.letter][node.view - 1]
+            assert value is not None, "check_roles refuses such a pairing"
+            return value
         if node not in self._known:
             function = self._functions[node.functions[0]]
             assert function is not None, f"{node} needs the module that {node.functions[0]}() stands for"
@@ -355,19 +458,24 @@ class SiameseLearner(Learner):
         projector: ProjectorSettings,
         images: int | None = None,
         teacher: nn.Module | None = None,
+        grid: int | None = None,
     ):
         super().__init__()
         self.method = method
         self.encoder = encoder
         self.projector = build_projector(projector, encoder.width)
-        self.predictor: Predictor = method.predictor.build(projector.out)
-        self.inverse = method.predictor.build(projector.out) if "inv" in method.functions else None
-        self.target = method.target.build(self.online, projector.out, images, teacher)
+        self.width = width = compared = projector.out or encoder.width
+        if projector.kind == "prototypes":
+            _check_prototypes(method)
+            compared = projector.prototypes
+        self.predictor: Predictor = method.predictor.build_for_grid(width, grid or 1)
+        self.inverse = method.predictor.build(width) if "inv" in method.functions else None
+        self.target = method.target.build(self.online, compared, images, teacher)
         extra = method.teacher
         self.teacher = None if extra is None else extra.build_loss(encoder.width, teacher)
-        self.distance = method.distance.build(projector.out)
+        self.distance = method.distance.build(compared)
         terms = (method.terms or {}).values()
-        self.terms = nn.ModuleList(term.build(projector.out) for term in terms) if terms else None
+        self.terms = nn.ModuleList(term.build(compared) for term in terms) if terms else None
         self._predicts_late = isinstance(method.predictor, OwnPredictor)
         self._own = own_code(self)
 
@@ -380,10 +488,12 @@ class SiameseLearner(Learner):
         self, views: Sequence[Tensor], labels: Tensor | None = None, indices: Tensor | None = None
     ) -> Nodes:
         """See `Learner.forward`. Views that only the target needs are computed without gradients."""
+        branches: list[Branch] = []
         if self.method.view_passes == "joint":
-            nodes = (node.chunk(len(views)) for node in self.branch(torch.cat(list(views))))
-            return self.join([Branch(*own) for own in zip(*nodes, strict=True)], labels, indices)
-        branches = []
+            for alike in (list(own) for _, own in groupby(views, lambda view: view.shape)):
+                nodes = (node.chunk(len(alike)) for node in self.branch(torch.cat(alike)))
+                branches += [Branch(*own) for own in zip(*nodes, strict=True)]
+            return self.join(branches, labels, indices)
         for number, x in enumerate(views, start=1):
             with torch.set_grad_enabled(torch.is_grad_enabled() and self.target.learns_from(number)):
                 branches.append(self.branch(x))
@@ -400,36 +510,75 @@ class SiameseLearner(Learner):
         self, branches: Sequence[Branch], labels: Tensor | None = None, indices: Tensor | None = None
     ) -> Nodes:
         """Compute the method's loss; ``labels`` are not used."""
-        h, z, p, t, taught = zip(*branches, strict=True)
+        online = of_target = branches
+        if self.method.view_roles is not None:
+            roles = list(zip(self.method.roles, branches, strict=True))
+            online = [branch for role, branch in roles if role.is_online]
+            of_target = [branch for role, branch in roles if role.is_target]
+        h, z, p, _, taught = zip(*online, strict=True)
+        t = tuple(branch.t for branch in of_target)
         if self._predicts_late:
             is_joint = self.method.view_passes == "joint"
             p = self.predictor(torch.cat(z)).chunk(len(z)) if is_joint else tuple(map(self.predictor, z))
         if isinstance(self.predictor, Predictor):  # a user may have put any module in its place
             p = self.predictor.join(z, p)
-        t = self.target.join(t, indices, z)
-        distance = None if self.distance is None else self.distance.current
-        loss = self.method.loss(z, p, t, self.predictor, self.inverse, distance)
-        for term in self.terms or ():
-            keys = [tv.detach() for tv in t] if self.method.stops_gradient else t
-            loss = loss + term({"h": h, "z": z, "p": p, "t": keys})
+        if isinstance(head := self.projector, PrototypeHead):
+            t = (self.target.network[1] if isinstance(self.target, EmaTarget) else head).scores(t)  # type: ignore[index]
+        t = self.target.join(t, indices, [branch.z for branch in of_target])
+        loss = self._loss(z, p, t, {"h": h, "z": z, "p": p, "t": t})
         if self.teacher is not None:
             loss = loss + self.teacher(h, taught, indices)
         return Nodes(loss, h, z, p, t, indices)
 
+    def _loss(
+        self,
+        z: Sequence[Tensor],
+        p: Sequence[Tensor],
+        t: Sequence[Tensor],
+        nodes: dict[str, Sequence[Tensor]],
+    ) -> Tensor:
+        """Return the method's loss of z, p and t, plus the user's terms of the ``nodes``."""
+        distance = None if self.distance is None else self.distance.current
+        scores = self.projector.scores if isinstance(self.projector, PrototypeHead) else None
+        loss = self.method.loss(z, p, t, self.predictor, self.inverse, distance, scores)
+        if self.terms and self.method.stops_gradient:
+            nodes["t"] = [tv.detach() for tv in nodes["t"]]
+        if self.terms and scores is not None:
+            nodes["p"] = scores(nodes["p"])
+        for term in self.terms or ():
+            loss = loss + term(self.method.by_view(**nodes))
+        return loss
+
     @torch.no_grad()
     def after_step(self, nodes: Nodes, progress: float) -> None:
         """Update first the closed-form predictor, then the target, as in the code of Tian et al. 2021."""
-        t = [tv.detach() for tv in nodes.t]
-        self.predictor.after_step([z.detach() for z in nodes.z], t)
+        compared = nodes.tokens or nodes
+        z, t = ([x.detach().flatten(0, -2) for x in node] for node in (compared.z, compared.t))
+        self.predictor.after_step(z, t)
         if self.inverse is not None:
             self.inverse.after_step(())
         self.target.after_step(self.online, t, nodes.indices, progress)
         if self.teacher is not None:
             self.teacher.after_step(progress)
         if self.distance is not None:
-            self.distance.after_step()
+            self.distance.after_step(t, progress)
         for part in self._own:
-            part.update({**nodes._asdict(), "progress": progress, "online": self.online})
+            part.update(
+                {**nodes._asdict(), **compared._asdict(), "progress": progress, "online": self.online}
+            )
+
+
+def _check_prototypes(method: Method) -> None:
+    """Refuse parts that would mix the scores of prototypes with projections."""
+    ends = {(pair.query[0], pair.key[0]) for pair in method.pairing}
+    is_plain = not method.functions and ends <= {("p", "t")} and not isinstance(method.gradient, Decomposed)
+    is_plain = is_plain and method.predictor.kind != "optimal" and not method.roles[0].predicts_tokens
+    if not is_plain or not isinstance(method.target, Same | Ema):
+        raise UsageError(
+            "projector.kind: with prototypes, the loss compares the p and t of whole views, the target is "
+            "same or ema, and neither the optimal predictor nor a decomposed gradient works; use "
+            "projector.kind=mlp"
+        )
 
 
 class Supervised(Frozen):

@@ -47,6 +47,10 @@ class OwnTargetModule(TargetModule):
         for weight in own.parameters():
             weight.requires_grad_(weight.requires_grad and id(weight) in trained)
 
+    @property
+    def needs_projections(self) -> bool:
+        return "z" in self.own.asked
+
     def branch(self, x: Tensor, z: Tensor) -> Tensor:
         return x
 

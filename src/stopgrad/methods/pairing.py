@@ -101,6 +101,9 @@ def both_ways(query: str, key: str, weight: float = 0.5) -> tuple[Pair, Pair]:
 CROSS_VIEW = both_ways("p1", "t2")
 """Each prediction and the other view's target: SimSiam, BYOL and most others."""
 
+SAME_VIEW = (Pair(query="p1", key="t1", weight=1),)
+"""Each prediction and the target of the same view, for the hidden patches of a mask: I-JEPA."""
+
 MIRROR = both_ways("z1", "p(t2)")
 """Gradient through the path without the predictor (Zhang et al. 2022, Fig. 1c, Algorithm 2)."""
 

@@ -41,16 +41,23 @@ class Same(Frozen):
     kind: Literal["same"] = "same"
     stop_gradient: bool = True
     """Treat the target as a constant: no gradient flows into it. Without this, most methods collapse."""
+    centring: Momentum | None = None
+    """Subtract a running mean from the targets. The number is how much of the mean is kept at each step.
+    null: subtract nothing."""
 
     def equation(self) -> str:
         """How t_v is made, in one line."""
-        return "t_v = sg(z_v)" if self.stop_gradient else "t_v = z_v (no stop-gradient)"
+        made = "z_v" if self.centring is None else "z_v - c"
+        centre = "" if self.centring is None else ", c a running mean of z_v"
+        return (
+            f"t_v = sg({made}){centre}" if self.stop_gradient else f"t_v = {made} (no stop-gradient){centre}"
+        )
 
     def build(
         self, online: nn.Module, dim: int, images: int | None = None, teacher: nn.Module | None = None
     ) -> TargetModule:
         """Return the target module for an online network with projections of width ``dim``."""
-        return TargetModule()
+        return TargetModule(None if self.centring is None else Centre(dim, self.centring))
 
 
 class Teacher(Frozen):
@@ -168,7 +175,8 @@ class Ema(Frozen):
     tau: float = Field(0.996, ge=0, le=1)
     """How much of the copy is kept at each step. The nearer to 1, the slower the copy changes."""
     schedule: Schedule = "constant"
-    """constant: tau stays the same. cosine: tau rises to 1 over the run (Grill et al. 2020, section 3.3)."""
+    """constant: tau stays the same. cosine: tau rises to 1 over the run (Grill et al. 2020, section 3.3).
+    linear: it rises to 1 in equal steps (Assran et al. 2023)."""
     init: Init = "copy"
     """Weights of the target network at the start. copy: those of the encoder. independent: new random ones.
     zero: all 0 (tau_0 = 0 in Tian et al. 2021, Eq. 15)."""
@@ -181,7 +189,7 @@ class Ema(Frozen):
 
     def equation(self) -> str:
         """How t_v is made, in one line."""
-        rate = f"tau = {self.tau:g}" + (" rising to 1" if self.schedule == "cosine" else "")
+        rate = f"tau = {self.tau:g}" + (" rising to 1" if self.schedule != "constant" else "")
         start = {
             "copy": "",
             "independent": ", W_a drawn by itself at the start",

@@ -22,7 +22,7 @@ from stopgrad.errors import UsageError, unknown
 from stopgrad.methods.distances.pairwise import cosine
 from stopgrad.methods.precision import AtLeastFloat32, at_least_float32, is_half
 
-Schedule = Literal["constant", "cosine"]
+Schedule = Literal["constant", "cosine", "linear"]
 Init = Literal["copy", "independent", "zero"]
 Buffers = Literal["own", "copy", "average"]
 
@@ -31,7 +31,16 @@ FAINT = 1e-3
 
 
 class TargetModule(nn.Module):
-    """Computes the targets t_v. This base class returns t_v = z_v."""
+    """Computes the targets t_v. This base class returns t_v = z_v, minus the ``centre`` if there is one."""
+
+    def __init__(self, centre: "Centre | None" = None) -> None:
+        super().__init__()
+        self.centre = centre
+
+    @property
+    def needs_projections(self) -> bool:
+        """Whether the targets of a view are computed from its online projections."""
+        return True
 
     @property
     def follows(self) -> bool:
@@ -50,7 +59,7 @@ class TargetModule(nn.Module):
         self, t: Sequence[Tensor], indices: Tensor | None, z: Sequence[Tensor] = ()
     ) -> tuple[Tensor, ...]:
         """Return t_v (B, D) of each view, from `branch`, the images' indices (B,) and their projections."""
-        return tuple(t)
+        return tuple(t) if self.centre is None else tuple(self.centre(tv) for tv in t)
 
     def after_step(
         self, online: nn.Module, t: Sequence[Tensor], indices: Tensor | None, progress: float
@@ -63,6 +72,8 @@ class TargetModule(nn.Module):
             indices: indices of the step's images in the training part, int64 (B,).
             progress: fraction of the run that is done, 0 to 1.
         """
+        if self.centre is not None:
+            self.centre.update(t)
 
 
 class Centre(AtLeastFloat32):
@@ -180,6 +191,11 @@ class EmaTarget(TargetModule):
         """True."""
         return True
 
+    @property
+    def needs_projections(self) -> bool:
+        """False."""
+        return False
+
     def forward(self, x: Tensor) -> Tensor:
         """Return the copy's output for ``x``, not centred, without gradients."""
         # only the online network may have been cast to half precision
@@ -194,19 +210,12 @@ class EmaTarget(TargetModule):
         output: Tensor = self(x)
         return output
 
-    def join(
-        self, t: Sequence[Tensor], indices: Tensor | None, z: Sequence[Tensor] = ()
-    ) -> tuple[Tensor, ...]:
-        """The copy's projections, centred if there is a centre."""
-        return tuple(t) if self.centre is None else tuple(self.centre(tv) for tv in t)
-
     def after_step(
         self, online: nn.Module, t: Sequence[Tensor], indices: Tensor | None, progress: float
     ) -> None:
         """Update the copy with the current tau of the schedule, and the centre with the step's targets."""
         self.update(online, self._scheduled(progress))
-        if self.centre is not None:
-            self.centre.update(t)
+        super().after_step(online, t, indices, progress)
 
     def tau_at(self, progress: float) -> float:
         """Return tau when ``progress`` (0 to 1) of the run is done; `UsageError` for a number of steps."""
@@ -216,6 +225,8 @@ class EmaTarget(TargetModule):
     def _scheduled(self, progress: float) -> float:
         if self.schedule == "constant":
             return self.tau
+        if self.schedule == "linear":
+            return self.tau + (1 - self.tau) * min(progress, 1.0)
         return 1 - (1 - self.tau) * (math.cos(math.pi * progress) + 1) / 2
 
     @torch.no_grad()
@@ -413,6 +424,11 @@ class TeacherTarget(TargetModule):
         self.register_buffer("mean", torch.zeros(dim))
         self.register_buffer("std", torch.ones(dim))
         self.register_buffer("rows", None, persistent=False)
+
+    @property
+    def needs_projections(self) -> bool:
+        """False."""
+        return False
 
     def train(self, mode: bool = True) -> Self:
         """Set the mode of this module, but keep the teacher in evaluation mode."""

@@ -50,13 +50,20 @@ class TermModule(nn.Module):
             )
         self.own, self.weight = own, weight
 
-    def forward(self, nodes: Mapping[str, Sequence[Tensor]]) -> Tensor:
+    def forward(self, nodes: Mapping[str, Sequence[Tensor | None]]) -> Tensor:
         # every process must gather them in the same order
-        asked = {
-            name: joint(nodes[name[0]][int(name[1]) - 1] if name[1:] else nodes[name])
-            for name in sorted(self.own.asked)
-        }
+        asked = {name: joint(self._node(name, nodes[name[0]])) for name in sorted(self.own.asked)}
         return self.weight * self.own.loss(**asked)
+
+    def _node(self, name: str, views: Sequence[Tensor | None]) -> Tensor | list[Tensor]:
+        """Return a node of one view, or of all views that its network sees."""
+        if not name[1:]:
+            return [view for view in views if view is not None]
+        if len(views) < int(name[1]) or (view := views[int(name[1]) - 1]) is None:
+            raise UsageError(
+                f"terms: {self.own.settings.code} asks for {name}, but its network sees no view {name[1]}"
+            )
+        return view
 
 
 def by_name(terms: Any) -> Any:

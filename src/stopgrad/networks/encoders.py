@@ -3,6 +3,7 @@
 Shapes: B batch, C channels, S image side in pixels, D output features (``Encoder.width``).
 """
 
+import math
 import re
 from typing import Any, Literal, Self, cast
 
@@ -14,8 +15,9 @@ from torch.nn.modules.batchnorm import _BatchNorm
 from stopgrad._utils.devices import reraise_machine_failure
 from stopgrad._utils.frozen import Frozen
 from stopgrad._utils.resize import PLAIN, Resize
+from stopgrad.diagnostics.submodules import mode
 from stopgrad.errors import UsageError, first_line, unknown
-from stopgrad.networks import stages
+from stopgrad.networks import stages, tokens
 from stopgrad.networks._given import MODULE, copy_of, frozen_parts, required
 from stopgrad.networks.adapted import ADAPTED, Adapted, Source, SourceName, parse_name
 from stopgrad.networks.convnets import WIDTHS, Convnet
@@ -74,6 +76,9 @@ class EncoderSettings(Frozen):
     zero_init_residual: bool = Field(default=True, repr=False)
     """resnet18 and resnet50: start the last batch normalisation of each block with a scale of 0, as timm
     does. false starts it at 1, as torchvision does."""
+    positions: Literal["learned", "sincos"] = Field(default="learned", repr=False)
+    """How a ViT knows where a patch is. learned: by weights. sincos: by fixed sines and cosines, as in
+    I-JEPA."""
     first_layer: Literal["random", "whitened", "patches"] = "random"
     """How the first convolution starts. random: with random filters. whitened: its filters are the main
     patterns of your images, at equal strength. A new network then learns faster. patches: they are clusters
@@ -159,6 +164,8 @@ class Encoder(nn.Module):
     def adjust_initial_weights(self) -> None:
         """Apply the settings to weights that timm has just drawn."""
         self.reset_added_layer()
+        if self.settings.positions == "sincos" and tokens.is_vit(self.body):
+            tokens.set_sincos_positions(self.body)
         if self.settings.name not in RESNETS:
             return
         if self.settings.stem in CIFAR_STEMS and self.settings.stem_init == "pytorch":
@@ -169,9 +176,29 @@ class Encoder(nn.Module):
                     module.reset_parameters()
 
     def forward(self, images: Tensor) -> Tensor:
-        """Features (B, D) of normalised images (B, C, S, S)."""
+        """Features (B, D) of normalised images (B, C, S, S). Tokens are pooled.
+
+        A ViT takes any size. The tokens of a user's module are averaged.
+        """
+        if tokens.is_vit(self.body) and self._is_other_size(images):
+            return tokens.pooled(self.body, images)
         features: Tensor = self.body(images)
-        return features
+        return features.mean(dim=1) if features.ndim == 3 else features
+
+    def _is_other_size(self, images: Tensor) -> bool:
+        built = cast(Any, self.body).patch_embed
+        return bool(built.strict_img_size) and tuple(images.shape[-2:]) != tuple(built.img_size)
+
+    def grid(self) -> int | None:
+        """Return the number of patches along a side of an image, if there is a token for each; else None."""
+        if tokens.is_vit(self.body):
+            return self.image_size // tokens.patch_side(self.body)
+        if not self.settings.name.startswith(MODULE) or self.settings.shape is not None:
+            return None
+        device = next(self.parameters(), torch.empty(0)).device
+        with mode(self.body, training=False), torch.no_grad():
+            out = self.body(torch.zeros(1, self.channels, self.image_size, self.image_size, device=device))
+        return side if out.ndim == 3 and (side := math.isqrt(out.shape[1])) ** 2 == out.shape[1] else None
 
 
 def build_encoder(
@@ -369,16 +396,16 @@ def _convnet_m(channels: int) -> nn.Module:
 
 
 def takes_size(encoder: Encoder, size: int) -> bool:
-    """Whether an encoder gives its vectors for images of this size too."""
+    """Whether an encoder gives its vectors for images of this size too. A ViT needs whole patches."""
+    if size % tokens.patch_side(encoder.body):
+        return False
+    was_training = encoder.training
     try:
-        return (
-            _measure_width(encoder.body, encoder.settings.name, (encoder.channels, size, size))
-            == encoder.width
-        )
+        return _measure_width(encoder, encoder.settings.name, (encoder.channels, size, size)) == encoder.width
     except UsageError:
         return False
     finally:
-        encoder.train(encoder.training)
+        encoder.train(was_training)
 
 
 def _measure_width(body: nn.Module, name: str, shape: tuple[int, ...]) -> int:
@@ -396,6 +423,8 @@ def _measure_width(body: nn.Module, name: str, shape: tuple[int, ...]) -> int:
         raise _does_not_fit(name, shape[0], shape[1], error) from error
     finally:
         body.train()
+    if features.ndim == 3 and name.startswith(MODULE) and len(shape) == 3 and shape[1] == shape[2]:
+        return int(features.shape[2])  # tokens of an image
     if features.ndim != 2:
         raise UsageError(
             f"encoder.name: {name} gives features of shape {tuple(features.shape)}, not one vector per image"

@@ -1,9 +1,13 @@
 """Projectors: the head between encoder features h (B, D) and projections z (B, d)."""
 
-from typing import Annotated, Literal, Self
+from collections.abc import Mapping, Sequence
+from itertools import pairwise
+from typing import Annotated, Any, Literal, Self
 
+import torch
 from pydantic import Field, model_validator
-from torch import nn
+from torch import Tensor, nn
+from torch.nn.functional import linear, normalize
 
 from stopgrad._utils.frozen import Frozen
 from stopgrad.errors import UsageError
@@ -24,13 +28,16 @@ class ProjectorSettings(Frozen):
     - RAFT (Shi et al. 2021), with a final norm against collapse: ``final_bn="affine"``.
     """
 
-    kind: Literal["mlp", "none"] = "mlp"
+    kind: Literal["mlp", "none", "prototypes"] = "mlp"
     """mlp: linear layers with batch normalisation and ReLU between them. none: no projector; the loss
-    compares the encoder's own vectors, and out must be their width."""
+    compares the encoder's own vectors. prototypes: DINO's head, with GELU between the layers; the loss
+    compares the cosines of its output with learned prototypes."""
     hidden: tuple[Width, ...] = (256,)
     """Widths of the hidden layers; an empty list makes a single linear layer."""
-    out: Width = 64
-    """Width of the vectors that the loss compares."""
+    out: Width | None = 64
+    """Width of the projections. Without a projector, it is null or the encoder's."""
+    prototypes: Width = 1024
+    """Number of prototypes, for that kind."""
     final_bn: Literal["none", "plain", "affine"] = "none"
     """Batch normalisation at the end: none, plain (no learned scale and shift), or affine (with them)."""
     hidden_affine: bool = True
@@ -38,13 +45,52 @@ class ProjectorSettings(Frozen):
     bias: bool = True
     """Give the last layer a bias, if no batch normalisation follows it."""
 
+    @model_validator(mode="before")
+    @classmethod
+    def _as_wide_as_the_encoder(cls, given: Any) -> Any:
+        return {"out": None, **given} if isinstance(given, Mapping) and given.get("kind") == "none" else given
+
     @model_validator(mode="after")
     def _has_layers(self) -> Self:
+        if self.out is None and self.kind != "none":
+            raise ValueError("out: is null only without a projector")
+        if self.kind == "prototypes" and self.final_bn != "none":
+            raise ValueError("final_bn: a projector with prototypes has no batch normalisation")
         if self.kind == "none":
             for name in ("hidden", "final_bn", "hidden_affine", "bias"):
                 if getattr(self, name) != type(self).model_fields[name].default:
                     raise ValueError(f"{name} has no effect without a projector; set projector.kind=mlp too")
         return self
+
+
+class PrototypeHead(nn.Module):
+    """The head of DINO (Caron et al. 2021, appendix C). ``forward`` ends at its bottleneck.
+
+    So the projections stay narrow, and a predictor can come before the `scores`.
+    """
+
+    def __init__(self, widths: Sequence[int], prototypes: int) -> None:
+        super().__init__()
+        layers = [nn.Linear(*sizes) for sizes in pairwise(widths)]
+        for layer in layers:
+            nn.init.trunc_normal_(layer.weight, std=0.02)
+            nn.init.zeros_(layer.bias)
+        self.layers = nn.Sequential(*[one for layer in layers for one in (layer, nn.GELU())][:-1])
+        self.prototypes = nn.Parameter(torch.empty(prototypes, widths[-1]))
+        self.reset_parameters()
+
+    def reset_parameters(self) -> None:
+        """Draw the prototypes as the weights of a linear layer."""
+        nn.init.kaiming_uniform_(self.prototypes, a=5**0.5)
+
+    def forward(self, h: Tensor) -> Tensor:
+        """Return the projections (B, d)."""
+        z: Tensor = self.layers(h)
+        return z
+
+    def scores(self, views: Sequence[Tensor]) -> tuple[Tensor, ...]:
+        """Return the cosines (B, prototypes) of each view's vectors (B, d) with the prototypes."""
+        return linear(normalize(torch.cat(list(views))), normalize(self.prototypes)).chunk(len(views))
 
 
 def build_projector(settings: ProjectorSettings, width: int) -> nn.Module:
@@ -57,12 +103,15 @@ def build_projector(settings: ProjectorSettings, width: int) -> nn.Module:
         UsageError: without a projector, if the encoder's vectors do not have the width ``settings.out``.
     """
     if settings.kind == "none":
-        if width != settings.out:
+        if settings.out not in (None, width):
             raise UsageError(
                 f"projector.kind: without a projector, the encoder's vectors need {settings.out} numbers, "
                 f"but they have {width}; use --set projector.kind=mlp"
             )
         return nn.Identity()
+    assert settings.out is not None
+    if settings.kind == "prototypes":
+        return PrototypeHead([width, *settings.hidden, settings.out], settings.prototypes)
     layers: list[nn.Module] = []
     for outputs in settings.hidden:
         layers += [

@@ -74,7 +74,7 @@ def _fresh_learner(settings: RunSettings, facts: DataFacts, module: nn.Module | 
             teacher = build_teacher(settings.teacher, facts.channels, module=module)
         elif settings.any_teacher is not None:
             teacher = build_teacher(
-                settings.any_teacher, facts.channels, out := settings.projector.out, module
+                settings.any_teacher, facts.channels, out := settings.projector.out or encoder.width, module
             )
             if teacher.width != out:
                 raise UsageError(

@@ -11,6 +11,7 @@ from stopgrad._utils.devices import usable_memory
 from stopgrad._utils.ranks import all_gather_with_grad
 from stopgrad.diagnostics.submodules import mode
 from stopgrad.errors import UsageError
+from stopgrad.methods.roles import each_view
 from stopgrad.training.session import Session
 
 TEMPORARY = 1.5
@@ -61,7 +62,8 @@ def _needed_and_room(session: Session) -> tuple[float, float]:
     """Return the bytes that the passes of a whole batch need, and those that are there for them."""
     settings, fabric = session.settings, session.fabric
     weights = sum(w.nbytes for w in session.learner.parameters() if w.requires_grad)
-    views = settings.view_count * settings.batch_size // fabric.world_size
+    kept = [role.size**2 for role in each_view(settings.view_roles) if role.is_online]
+    views = (sum(kept) or settings.view_count) * settings.batch_size // fabric.world_size
     return TEMPORARY * views * bytes_per_view(session), usable_memory(fabric.device) - COPIES * weights
 
 

@@ -24,16 +24,23 @@ def build_optimizer(
 ) -> torch.optim.Optimizer:
     """Create the optimiser for a learner's trainable weights.
 
-    It has at most four parameter groups: predictor and other weights, each with and without decay. The
-    ``peak`` of a group is its highest learning rate. ``each`` is passed to `Muon`, and
-    ``precision`` is that of the training.
+    Its parameter groups are the predictor, a projector with a rate of its own, and the other weights, each
+    with and without decay. The ``peak`` of a group is its highest learning rate. ``each`` is passed to
+    `Muon`, and ``precision`` is that of the training.
     """
     # an inverse predictor is a predictor too
     heads = [learner.predictor, *(m for name, m in learner.named_children() if name == "inverse")]
     predictor = {id(w) for head in heads for w in head.parameters()}
     weights = [w for w in learner.parameters() if w.requires_grad]
+    projector = {id(w) for w in learner.projector.parameters() if settings.projector_lr_scale != 1}
+    faster = settings.but(lr=settings.lr * settings.projector_lr_scale)
     groups = [
-        *_groups(settings, [w for w in weights if id(w) not in predictor], of_predictor=False),
+        *_groups(
+            settings,
+            [w for w in weights if id(w) not in predictor and id(w) not in projector],
+            of_predictor=False,
+        ),
+        *_groups(faster, [w for w in weights if id(w) in projector], of_predictor=False),
         *_groups(settings, [w for w in weights if id(w) in predictor], of_predictor=True),
     ]
     # a fused optimiser removes the fp16 loss scale inside its step, where it is too late to clip gradients
@@ -67,6 +74,19 @@ def set_learning_rate(optimizer: torch.optim.Optimizer, factor: float) -> float:
     for group in optimizer.param_groups:
         group["lr"] = group["peak"] * (1.0 if group["constant_lr"] else factor)
     return float(optimizer.param_groups[0]["lr"])
+
+
+def set_weight_decay(optimizer: torch.optim.Optimizer, factor: float) -> None:
+    """Set every group's weight decay to its first one times ``factor``."""
+    for group in optimizer.param_groups:
+        group["weight_decay"] = group.setdefault("first_decay", group["weight_decay"]) * factor
+
+
+def clip_each(weights: Iterable[nn.Parameter], most: float) -> None:
+    """Scale down each gradient that is longer than ``most``, without waiting for the device."""
+    gradients = [w.grad for w in weights if w.grad is not None]
+    factors = (most / (torch.stack(torch._foreach_norm(gradients)) + 1e-6)).clamp(max=1.0)
+    torch._foreach_mul_(gradients, factors.unbind())
 
 
 def _groups(

@@ -82,7 +82,9 @@ def _with_files(pace: Pace, files: Part, session: Session) -> Pace:
     def cropped(i: int) -> Tensor:
         if isinstance(session.views, CalledViews):  # their time is in that of the step
             return files[i]
-        crops = session.views.crops(i, seed=0, epoch=0, count=settings.views_per_image)
+        crops = (session.role_views or session.views).crops(
+            i, seed=0, epoch=0, count=settings.views_per_image
+        )
         return crops.cut(files.read(i, crops.shrink))
 
     batch = settings.batch_size // world * _seconds_to_read(files, cropped)

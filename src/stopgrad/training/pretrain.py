@@ -287,9 +287,12 @@ def complete(settings: RunSettings) -> RunSettings:
     check_compile(settings.compile, device, settings.accumulate)
     return settings.but(
         precision=resolve_precision(
-            settings.precision, device, settings.make_views().size, settings.encoder.name
+            settings.precision, device, settings.smallest_view, settings.encoder.name
         ),
-        threads=resolve_threads(settings.threads, device, settings.encoder.name),
+        # views with roles have no thread each, so their operations share the threads
+        threads=resolve_threads(
+            settings.threads, device, "" if settings.view_roles else settings.encoder.name
+        ),
     )
 
 

@@ -13,14 +13,17 @@ from stopgrad._utils.progress import phase
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.batches import Batches, CalledBatches, Order
 from stopgrad.data.own_views import AnyViews, CalledViews, OwnViews
+from stopgrad.data.role_views import RoleViews
 from stopgrad.data.sources import ArrayPart, Dataset, load_dataset
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.measures import Embedder, materialise
 from stopgrad.methods.method import Learner, Method
+from stopgrad.methods.roles import each_view
 from stopgrad.networks import stages
 from stopgrad.networks.convnets import WIDTHS
 from stopgrad.networks.encoders import Encoder, takes_size
 from stopgrad.networks.patches import pattern_first_layer
+from stopgrad.networks.tokens import patch_side
 from stopgrad.networks.whitening import first_convolution, whiten_first_layer
 from stopgrad.runs.build import DataFacts, build_embedder, build_learner, follow_online
 from stopgrad.runs.fabric import Fabric
@@ -100,6 +103,9 @@ class Session:
         views: AnyViews = settings.make_views()
         if isinstance(settings.views, OwnViews):
             views = CalledViews.tried_on(dataset.train, settings.views, settings.view_size)
+        if isinstance(views, CalledViews) and (roles := settings.view_roles):
+            are_alike = len({role.looks for role in roles.values() if role.count}) == 1
+            views = views.for_roles([role.count for role in roles.values()], are_alike)
         if views.size != settings.view_size and not takes_size(learner.encoder, views.size):
             fix = "view_scale=1" if settings.view_scale < 1 else "views=moderate"
             fix = f"view_size={views.size}" if isinstance(views, CalledViews) else fix
@@ -107,7 +113,32 @@ class Session:
                 f"views: they have {views.size} pixels, but {settings.encoder.name} takes only its view_size "
                 f"of {settings.view_size}; add --set {fix}"
             )
-        return cls(settings, fabric, dataset, facts, views, learner, embedder, start, module=module)
+        session = cls(settings, fabric, dataset, facts, views, learner, embedder, start, module=module)
+        session._check_sizes()
+        return session
+
+    @property
+    def role_views(self) -> RoleViews | None:
+        """Our views of the training, if they have roles. Evaluations use the plain ``views``."""
+        return self.settings.make_role_views(patch_side(self.learner.encoder.body))
+
+    def _check_sizes(self) -> None:
+        """Refuse views with roles or of several sizes that the encoder cannot take."""
+        settings, views, encoder = self.settings, self.views, self.learner.encoder
+        sizes = [one.size for one in roles.each] if (roles := self.role_views) else []
+        if isinstance(views, CalledViews):
+            sizes = views.sizes_of(settings.views_per_image) or [views.size] * settings.views_per_image
+        for role, size in zip(each_view(settings.view_roles), sizes, strict=False):
+            if role.mask is not None and size != settings.view_size:
+                raise UsageError(
+                    f"views: one with a mask has {size} pixels, but view_size is {settings.view_size}"
+                )
+        for size in sorted(set(sizes) - {settings.view_size, views.size}):
+            if not takes_size(encoder, size):
+                raise UsageError(
+                    f"views: some have {size} pixels, which {settings.encoder.name} does not take; choose "
+                    "another --model, or give all views one size"
+                )
 
     def batches(self, each: Callable[..., Any] = map, room: float = 0) -> Order:
         """Create the batches of training images for this rank; see `Batches` for the arguments."""
@@ -119,7 +150,7 @@ class Session:
         }  # fmt: skip
         if isinstance(self.views, CalledViews):
             return CalledBatches(self.dataset.train, self.views, **common)
-        return Batches(self.dataset.train, self.views, **common, map_views=each, room=room)
+        return Batches(self.dataset.train, self.role_views or self.views, **common, map_views=each, room=room)
 
     def untrained(self) -> Learner:
         """Build the learner that shows what training has added, see `EvaluationSettings.calibrated`."""

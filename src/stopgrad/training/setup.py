@@ -116,7 +116,9 @@ def build_trainer(
         *([] if folder is None else [Judge(session, folder)]),
     ]
     if folder is not None:
-        sample = ViewSample.of(session.dataset, session.views, session.embedder.resize, settings.seed)
+        sample = ViewSample.of(
+            session.dataset, session.views, session.embedder.resize, settings.seed, session.role_views
+        )
         of_images = sample.facts | size_facts(session.dataset)
         monitor.facts.update(of_images)
         if fabric.is_global_zero:

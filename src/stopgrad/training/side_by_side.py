@@ -31,13 +31,14 @@ def runs_side_by_side(settings: RunSettings, fabric: Fabric) -> bool:
     timm's other networks are excluded because they may draw random numbers in their forward pass. Losses that
     call the predictor again are excluded because they would use the batch normalisation of one view. Compiled
     networks in two threads have crashed the process (PyTorch 2.15). The views of an `Expectation` need no
-    gradients.
+    gradients, and views with roles pass different networks.
     """
     eager = settings.compile in ("auto", "none") and settings.view_passes == "separate"
     alone = eager and fabric.device.type == "cpu" and fabric.world_size == 1 and settings.threads == 1
     method, name = settings.full_method, settings.encoder.name
     calls_predictor = isinstance(method, Method) and method.calls_predictor
     in_branches = not calls_predictor and not isinstance(settings.target, Expectation)
+    in_branches = in_branches and settings.view_roles is None
     return alone and (name in CONVNETS or is_small(name)) and in_branches
 
 

@@ -13,13 +13,14 @@ from stopgrad.config.schema import RunSettings
 from stopgrad.data.batches import Batch
 from stopgrad.errors import UsageError
 from stopgrad.evaluation import online_probe
-from stopgrad.methods.method import Nodes
+from stopgrad.methods.method import Nodes, Tokens
 from stopgrad.methods.precision import repeatable_convolutions
+from stopgrad.networks.heads import PrototypeHead
 from stopgrad.runs.fabric import Fabric
 from stopgrad.training.batch_parts import advice, possible_parts
 from stopgrad.training.compiled import Compiled
 from stopgrad.training.muon import Muon
-from stopgrad.training.optimizer import set_learning_rate
+from stopgrad.training.optimizer import clip_each, set_learning_rate, set_weight_decay
 from stopgrad.training.recorded import Recorded
 from stopgrad.training.side_by_side import SideBySide
 from stopgrad.training.state import TrainState
@@ -56,13 +57,24 @@ class Step:
             factor: the learning rate, as a share of its peak.
             progress: share of the run that is done after this step.
         """
-        state, clip = self.state, self.settings.optimizer.clip
+        state, own = self.state, self.settings.optimizer
         lr = set_learning_rate(state.optimizer, factor)
+        if own.final_weight_decay is not None:
+            set_weight_decay(state.optimizer, own.decay_factor(progress))
         with repeatable_convolutions():
             nodes = self._gradients(batch)
-        if clip is not None:
+        if progress <= own.freeze_prototypes and isinstance(
+            head := state.bare_learner.projector, PrototypeHead
+        ):
+            head.prototypes.grad = None
+        if own.clip is not None and own.clip_each:
+            self.fabric.strategy.precision.unscale_gradients(
+                getattr(state.optimizer, "optimizer", state.optimizer)
+            )
+            clip_each(state.bare_learner.parameters(), own.clip)
+        elif own.clip is not None:
             self.fabric.clip_gradients(
-                state.learner, state.optimizer, max_norm=clip, error_if_nonfinite=False
+                state.learner, state.optimizer, max_norm=own.clip, error_if_nonfinite=False
             )
         state.optimizer.step()
         state.optimizer.zero_grad(set_to_none=True)
@@ -157,14 +169,26 @@ class Step:
 
 def _detached(nodes: Nodes) -> Nodes:
     """Return the nodes without their graph and in float32, whatever the training precision."""
-    h, z, p, t = (tuple(x.detach().float() for x in row) for row in (nodes.h, nodes.z, nodes.p, nodes.t))
-    return Nodes(nodes.loss.detach(), h, z, p, t, nodes.indices)
+    h, z, p, t = map(_plain, (nodes.h, nodes.z, nodes.p, nodes.t))
+    tokens = nodes.tokens and Tokens._make([*map(_plain, nodes.tokens[:3]), nodes.tokens.positions])
+    return Nodes(nodes.loss.detach(), h, z, p, t, nodes.indices, tokens)
+
+
+def _plain(views: Sequence[Tensor]) -> tuple[Tensor, ...]:
+    return tuple(x.detach().float() for x in views)
 
 
 def _join(rows: list[Nodes]) -> Nodes:
     """Join the nodes of accumulated parts to those of the whole batch."""
     loss = torch.stack([nodes.loss for nodes in rows]).mean()
-    columns = zip(*((nodes.h, nodes.z, nodes.p, nodes.t) for nodes in rows), strict=True)
-    h, z, p, t = (tuple(torch.cat(views) for views in zip(*column, strict=True)) for column in columns)
+    h, z, p, t = _joined([(nodes.h, nodes.z, nodes.p, nodes.t) for nodes in rows])
+    tokens = _joined([nodes.tokens for nodes in rows if nodes.tokens is not None])
     indices = [nodes.indices for nodes in rows if nodes.indices is not None]
-    return Nodes(loss, h, z, p, t, torch.cat(indices) if indices else None)
+    return Nodes(
+        loss, h, z, p, t, torch.cat(indices) if indices else None, Tokens(*tokens) if tokens else None
+    )
+
+
+def _joined(parts: Sequence[Sequence[Sequence[Tensor]]]) -> list[tuple[Tensor, ...]]:
+    """Join each view of each node over the parts."""
+    return [tuple(map(torch.cat, zip(*node, strict=True))) for node in zip(*parts, strict=True)]

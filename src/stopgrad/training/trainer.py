@@ -344,8 +344,9 @@ class Trainer:
         target = None
         if isinstance(learner, SiameseLearner) and learner.target.follows:
             online, target = learner.online, learner.target
+        (z1, z2, *_), (p1, p2, *_) = (*nodes.z, None), (*nodes.p, None)  # the online network may see one view
         reading = self.monitor.step(
-            *nodes.z[:2], *nodes.p[:2], loss=nodes.loss, z_eval=z_eval, online=online, target=target,
+            z1, z2, p1, p2, loss=nodes.loss, z_eval=z_eval, online=online, target=target,
             views=batch.views, lr=lr, at=self.state.step,
         )  # fmt: skip
         assert reading is not None

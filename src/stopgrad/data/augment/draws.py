@@ -71,6 +71,16 @@ def uniforms(keys: Tensor, count: int) -> Tensor:
     return _fraction(_words(keys, count), 40)
 
 
+def device_uniforms(key: Tensor, index: Tensor, count: int) -> Tensor:
+    """float32 (B, count) in [0, 1) from an int64 scalar and images (B,), by operations of torch alone.
+
+    So a step that is compiled, or recorded as a CUDA graph, can draw them.
+    """
+    keys = _mixed_by_torch(index * _signed(_GOLDEN) + _mixed_by_torch(key.clone()))
+    counters = torch.arange(1, count + 1, device=keys.device) * _signed(_GOLDEN)
+    return _fraction(_mixed_by_torch(keys.unsqueeze(1) + counters), 40)
+
+
 def normals(keys: Tensor, count: int) -> Tensor:
     """float32 (B, count), standard normal, from int64 keys (B,): one word gives two numbers."""
     words = _words(keys, (count + 1) // 2)
@@ -89,6 +99,10 @@ def mix(words: Tensor) -> Tensor:
             unsigned *= np.uint64(factor)
         unsigned ^= unsigned >> np.uint64(31)
         return words
+    return _mixed_by_torch(words)
+
+
+def _mixed_by_torch(words: Tensor) -> Tensor:
     for shift, factor in ((30, _FIRST), (27, _SECOND)):
         words.bitwise_xor_(_shift_right(words, shift)).mul_(_signed(factor))
     return words.bitwise_xor_(_shift_right(words, 31))

@@ -11,11 +11,13 @@ from pydantic import BeforeValidator, Field
 
 from stopgrad.methods.distances.contrastive import InfoNce, NtXent, SimpleContrastive, Triplet
 from stopgrad.methods.distances.distance import Distance
+from stopgrad.methods.distances.neighbours import Neighbours
 from stopgrad.methods.distances.own import OwnDistance
 from stopgrad.methods.distances.pairwise import (
     Cosine,
     CrossEntropy,
     Euclidean,
+    SmoothL1,
     SquaredL2,
     cosine,
     euclidean,
@@ -56,6 +58,6 @@ else:
 
 __all__ = [
     "DISTANCES", "BarlowTwins", "Cosine", "CrossEntropy", "Decorrelation", "Distance", "DistanceSettings",
-    "Euclidean", "InfoNce", "NtXent", "OwnDistance", "SigReg", "SimpleContrastive", "SquaredL2",
-    "StandardisedMse", "Triplet", "VicReg", "WhitenedMse", "cosine", "euclidean", "squared_l2",
+    "Euclidean", "InfoNce", "Neighbours", "NtXent", "OwnDistance", "SigReg", "SimpleContrastive", "SmoothL1",
+    "SquaredL2", "StandardisedMse", "Triplet", "VicReg", "WhitenedMse", "cosine", "euclidean", "squared_l2",
 ]  # fmt: skip

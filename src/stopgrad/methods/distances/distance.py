@@ -5,7 +5,7 @@ both is from image i.
 """
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from itertools import permutations
 from typing import ClassVar
 
@@ -45,6 +45,12 @@ class Distance(Frozen, ABC):
         """
         return mean_over_pairs(lambda u, v: self(queries[u], keys[v]), len(queries))
 
+    def among(
+        self, queries: Sequence[Tensor], keys: Sequence[Tensor], pairs: Sequence[tuple[int, int]]
+    ) -> Tensor:
+        """Return the mean distance of ``queries[u]`` from ``keys[v]`` over the ``pairs`` (u, v)."""
+        return torch.stack([self(queries[u], keys[v]) for u, v in pairs]).mean()
+
     def build(self, dim: int) -> "DistanceModule | None":
         """Return what a training keeps for the distance, such as weights; None if it needs nothing."""
         return None
@@ -77,8 +83,8 @@ class DistanceModule(nn.Module, ABC):
     def current(self) -> Distance:
         """The distance of this step."""
 
-    def after_step(self) -> None:
-        """Go on to the next step."""
+    def after_step(self, t: Sequence[Tensor], progress: float) -> None:
+        """Go on to the next step, after one with the targets ``t``. ``progress`` of the run is done."""
 
 
 class BatchLoss(Distance):

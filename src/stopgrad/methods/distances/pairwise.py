@@ -1,14 +1,17 @@
 """Distances between a query and its own key only, as functions and as settings of a method."""
 
-from typing import ClassVar, Literal
+from collections.abc import Sequence
+from typing import Any, ClassVar, Literal
 
+import torch
 from pydantic import Field
 from torch import Tensor
+from torch.nn.functional import layer_norm, smooth_l1_loss
 
 from stopgrad.diagnostics import Gradient, unit
 from stopgrad.errors import UsageError
-from stopgrad.methods.distances.distance import Distance
-from stopgrad.methods.precision import at_least_float32
+from stopgrad.methods.distances.distance import Distance, DistanceModule
+from stopgrad.methods.precision import AtLeastFloat32, at_least_float32
 
 
 def cosine(query: Tensor, key: Tensor) -> Tensor:
@@ -130,6 +133,27 @@ class Euclidean(Distance):
         return "d(q, k) = 1/2 ||q - k||^2"
 
 
+class SmoothL1(Distance):
+    """The smooth L1 loss, as a mean over all numbers: squared for errors below 1, and linear beyond.
+
+    Source: the code of Assran et al. 2023 (I-JEPA); Baevski et al. 2022 (data2vec), section 3.4.
+    """
+
+    kind: Literal["smooth-l1"] = "smooth-l1"
+    normalises: ClassVar[bool] = False
+    standardise: bool = True
+    """Give the numbers of each key the mean 0 and the variance 1 first, so that keys cannot shrink."""
+
+    def __call__(self, query: Tensor, key: Tensor) -> Tensor:
+        _check("smooth-l1", query, key)
+        query, key = at_least_float32(query), at_least_float32(key)
+        return smooth_l1_loss(query, layer_norm(key, key.shape[-1:]) if self.standardise else key)
+
+    def formula(self) -> str:
+        key = "LayerNorm(k)" if self.standardise else "k"
+        return f"d(q, k) = mean_j smooth_l1(q_j - {key}_j)"
+
+
 class CrossEntropy(Distance):
     """Cross-entropy of two vectors that a softmax turns into probabilities, mean over the batch, >= 0.
 
@@ -137,7 +161,7 @@ class CrossEntropy(Distance):
 
     Source: Caron et al. 2021 (DINO), Eq. 1. Without centring the teacher's vectors it collapses; the centring
     is part of the target. In the paper the teacher's temperature rises from 0.04 to 0.07 over the first 30
-    epochs. Here it is constant, which is the default of their code.
+    epochs. By default it is constant, as in their code.
     """
 
     kind: Literal["cross-entropy"] = "cross-entropy"
@@ -146,21 +170,71 @@ class CrossEntropy(Distance):
     """Temperature of the query's softmax. Smaller values make it sharper."""
     teacher_temperature: float = Field(0.04, gt=0)
     """Temperature of the key's softmax; smaller than the query's, so that the key is sharper."""
+    first_teacher_temperature: float | None = Field(None, gt=0)
+    """The key's temperature at the start, from which it moves to teacher_temperature. null: it is
+    constant."""
+    warmup: float = Field(0.3, gt=0, le=1)
+    """Share of the run that this takes."""
 
     def __call__(self, query: Tensor, key: Tensor) -> Tensor:
-        return self._from(query, self._wanted(key))
+        return self._from(query, self.probabilities(key))
 
     def across(self, queries: Tensor, keys: Tensor) -> Tensor:
-        return self._from(queries, _mean_of_others(self._wanted(keys)))
+        return self._from(queries, _mean_of_others(self.probabilities(keys)))
 
-    def _wanted(self, key: Tensor) -> Tensor:
+    def among(
+        self, queries: Sequence[Tensor], keys: Sequence[Tensor], pairs: Sequence[tuple[int, int]]
+    ) -> Tensor:
+        wanted = [self.probabilities(key) for key in keys]
+        of_query = {u: [wanted[v] for own, v in pairs if own == u] for u, _ in pairs}
+        terms = [self._from(queries[u], sum(own[1:], own[0])) for u, own in of_query.items()]
+        return torch.stack(terms).sum() / len(pairs)
+
+    def build(self, dim: int) -> "Temperature | None":
+        return None if self.first_teacher_temperature is None else Temperature(self)
+
+    def probabilities(self, key: Tensor) -> Tensor:
+        """Return the teacher's probabilities for keys (B, D)."""
         return (at_least_float32(key) / self.teacher_temperature).softmax(dim=-1)
 
     def _from(self, query: Tensor, wanted: Tensor) -> Tensor:
         return -(wanted * (at_least_float32(query) / self.temperature).log_softmax(dim=-1)).sum(dim=-1).mean()
 
     def formula(self) -> str:
+        first, last = self.first_teacher_temperature, f"{self.teacher_temperature:g}"
+        moves = "" if first is None else f", T from {first:g} to {last} in {100 * self.warmup:g} % of the run"
         return (
-            f"d(q, k) = -sum_j softmax(k / {self.teacher_temperature:g})_j "
-            f"log softmax(q / {self.temperature:g})_j"
+            f"d(q, k) = -sum_j softmax(k / {'T' if moves else last})_j "
+            f"log softmax(q / {self.temperature:g})_j{moves}"
         )
+
+
+class _Scheduled(CrossEntropy):
+    """The cross-entropy of a training, whose ``source`` has the teacher's temperature."""
+
+    source: Any
+
+    def probabilities(self, key: Tensor) -> Tensor:
+        wanted: Tensor = (at_least_float32(key) / self.source.now).softmax(dim=-1)
+        return wanted
+
+
+class Temperature(DistanceModule, AtLeastFloat32):
+    """The teacher's temperature ``now``. It is a buffer, so that a recorded step follows it."""
+
+    now: Tensor
+
+    def __init__(self, settings: CrossEntropy) -> None:
+        super().__init__()
+        self.register_buffer("now", at_least_float32(torch.zeros(())))
+        self._scheduled = _Scheduled(**dict(settings), source=self)
+        self.after_step((), 0.0)
+
+    @property
+    def current(self) -> CrossEntropy:
+        return self._scheduled
+
+    def after_step(self, t: Sequence[Tensor], progress: float) -> None:
+        own = self._scheduled
+        first = own.first_teacher_temperature or own.teacher_temperature
+        self.now.fill_(first + (own.teacher_temperature - first) * min(1.0, progress / own.warmup))

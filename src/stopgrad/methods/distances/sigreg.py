@@ -3,6 +3,7 @@
 Legend: B is the batch size, D the width, V the number of views, M the number of directions.
 """
 
+from collections.abc import Sequence
 from typing import Any, ClassVar, Literal
 
 import torch
@@ -125,7 +126,7 @@ class Directions(DistanceModule):
     def current(self) -> SigReg:
         return self._drawn
 
-    def after_step(self) -> None:
+    def after_step(self, t: Sequence[Tensor], progress: float) -> None:
         self._draw_for(self.count + 1)
 
     def get_extra_state(self) -> Tensor:

@@ -10,14 +10,25 @@ from stopgrad.methods.predictors.own import OwnPredictor
 from stopgrad.methods.predictors.partitioned import Partitioned
 from stopgrad.methods.predictors.predictor import ClosedForm, Predictor
 from stopgrad.methods.predictors.spectral import DirectPred, Spectral
+from stopgrad.methods.predictors.transformer import Transformer
 
 PredictorSettings = Annotated[
-    Identity | Linear | Mlp | Bias | TwoFc | TanhFc | Spectral | Partitioned | Optimal | OwnPredictor,
+    Identity
+    | Linear
+    | Mlp
+    | Bias
+    | TwoFc
+    | TanhFc
+    | Spectral
+    | Partitioned
+    | Optimal
+    | Transformer
+    | OwnPredictor,
     Field(discriminator="kind"),
     BeforeValidator(OwnPredictor.accepted),
 ]
 
 __all__ = [
     "Bias", "ClosedForm", "DirectPred", "Identity", "Linear", "Mlp", "Optimal", "OwnPredictor", "Partitioned",
-    "Predictor", "PredictorSettings", "Spectral", "TanhFc", "TwoFc",
+    "Predictor", "PredictorSettings", "Spectral", "TanhFc", "Transformer", "TwoFc",
 ]  # fmt: skip

@@ -30,6 +30,15 @@ class PredictorOptions(Frozen, ABC):
     def build(self, dim: int) -> "Predictor":
         """Return the module for projections of width ``dim``."""
 
+    @property
+    def takes_positions(self) -> bool:
+        """Whether it predicts tokens at the positions that it is given, see `Predictor.at_positions`."""
+        return False
+
+    def build_for_grid(self, dim: int, grid: int) -> "Predictor":
+        """Return the module for the tokens of ``grid`` x ``grid`` patches."""
+        return self.build(dim)
+
     @abstractmethod
     def equation(self) -> str:
         """Return the equation of the prediction p_v, in one line."""
@@ -46,6 +55,13 @@ class Predictor(nn.Module):
     def matrix(self) -> Tensor | None:
         """W_p (D, D) of a predictor p = W_p z (+ b). None for other predictors, and before W_p is set."""
         return None
+
+    def at_positions(self, z: Tensor, context: Tensor, hidden: Tensor) -> Tensor:
+        """Predict the tokens (B, M T, D) of M blocks at the positions ``hidden`` (B, M, T).
+
+        ``z`` (B, K, D) has the tokens at the positions ``context`` (B, K).
+        """
+        raise NotImplementedError
 
     def join(self, z: Sequence[Tensor], p: Sequence[Tensor]) -> tuple[Tensor, ...]:
         """Return the predictions for the loss, given all views' projections and their ``forward`` outputs."""

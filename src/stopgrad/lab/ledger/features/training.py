@@ -50,7 +50,12 @@ class FeatureTraining:
 
     def __init__(self, settings: RunSettings, body: Callable[[int], nn.Module] | None = None):
         name, method = EncoderName.read(settings.encoder.name), settings.full_method
-        if not isinstance(method, Method) or settings.any_teacher or method.views > name.views:
+        if (
+            not isinstance(method, Method)
+            or settings.any_teacher
+            or method.view_roles
+            or method.views_per_image > name.views
+        ):
             raise UsageError(f"method {settings.method}: needs more than the features of {name.views} views")
         if settings.accumulate > 1 or settings.optimizer.clip is not None:
             raise UsageError("accumulate and optimizer.clip do not work on stored features; remove them")
@@ -86,7 +91,11 @@ class FeatureTraining:
         rounds = range(math.ceil(self.steps_per_epoch / (images // size)))
         orders = [torch.randperm(images, generator=self._random)[: images // size * size] for _ in rounds]
         order = torch.cat(orders)[: self.steps_per_epoch * size]
-        drawn = torch.rand(len(order), stored, generator=self._random).topk(self.learner.method.views).indices
+        drawn = (
+            torch.rand(len(order), stored, generator=self._random)
+            .topk(self.learner.method.views_per_image)
+            .indices
+        )
         rows = self.features.views.flatten(0, 1)
         views = [rows.index_select(0, order * stored + view).split(size) for view in drawn.T]
         return zip(order.split(size), zip(*views, strict=True), strict=True)
@@ -169,7 +178,7 @@ class FeatureTraining:
         if is_short or self.settings.compile in ("auto", "none"):
             return None
         index = torch.arange(self.settings.batch_size)
-        views = [self.features.views[index, view] for view in range(self.learner.method.views)]
+        views = [self.features.views[index, view] for view in range(self.learner.method.views_per_image)]
         return compiled_passes(self.learner, index, views)
 
     def _h(self, part: Labelled, most: int | None = None) -> Labelled:

@@ -1,0 +1,165 @@
+"""The learner of a method whose views have roles: each network runs only on the views that it sees.
+
+Legend: B images, N patches of a view, K of them in the context, T hidden; h, z, p and t as in `Method`.
+"""
+
+from collections.abc import Iterator, Sequence
+from itertools import groupby, islice
+
+import torch
+from torch import Tensor, nn
+
+from stopgrad._utils.devices import send
+from stopgrad.errors import UsageError
+from stopgrad.methods.masks import Patches
+from stopgrad.methods.method import Branch, Method, Nodes, SiameseLearner, Tokens
+from stopgrad.methods.roles import View
+from stopgrad.methods.target_modules import EmaTarget
+from stopgrad.networks.encoders import Encoder
+from stopgrad.networks.heads import ProjectorSettings
+from stopgrad.networks.tokens import at, blanked, skips_patches, tokens_of
+
+_BOTH = View()
+
+
+class RoleLearner(SiameseLearner):
+    """A `SiameseLearner` for `Method.view_roles`. Its nodes have an entry for each view that a network sees.
+
+    With a mask, ``key`` is the state from which masks are drawn. It changes after each step.
+    """
+
+    key: Tensor
+
+    def __init__(
+        self,
+        method: Method,
+        encoder: Encoder,
+        projector: ProjectorSettings,
+        images: int | None = None,
+        teacher: nn.Module | None = None,
+    ):
+        masks = [role.mask for role in method.roles if role.mask is not None]
+        grid = _grid_of(encoder) if masks else None
+        super().__init__(method, encoder, projector, images, teacher, grid)
+        self.roles, self.grid = method.roles, grid or 0
+        self._skips = bool(masks) and skips_patches(encoder.body)
+        self._takes_positions = method.predictor.takes_positions
+        if masks:
+            self.register_buffer("key", torch.randint(2**62, ()))
+        for mask in masks:
+            mask.sizes(self.grid)
+
+    def forward(
+        self, views: Sequence[Tensor], labels: Tensor | None = None, indices: Tensor | None = None
+    ) -> Nodes:
+        """See `Learner.forward`. Without ``indices``, the images of a batch are numbered from 0."""
+        if len(views) != len(self.roles):
+            raise UsageError(f"views: the method has {len(self.roles)} views of an image, got {len(views)}")
+        branches: list[Branch] = []
+        hidden: list[Tensor] = []
+        for role, numbers in self._passes(views):
+            patches = None
+            if role.mask is not None:
+                drawn = [self.patches(number, len(views[0]), indices) for number in numbers]
+                patches = Patches(*map(torch.cat, zip(*drawn, strict=True)))
+                hidden += [one.hidden.flatten(1) for one in drawn]
+            x = torch.cat([views[number] for number in numbers]) if numbers[1:] else views[numbers[0]]
+            branch = self.branch(x, role, patches)
+            if patches is not None and role.predicts_tokens:
+                branch = branch._replace(p=self._predicted(branch, patches))
+            branches += map(Branch._make, zip(*(node.chunk(len(numbers)) for node in branch), strict=True))
+        return (
+            self._of_tokens(branches, hidden, indices)
+            if self.roles[0].predicts_tokens
+            else self.join(branches, labels, indices)
+        )
+
+    def patches(self, view: int, images: int, indices: Tensor | None = None) -> Patches:
+        """Return this step's mask of a view, counted from 0, for a batch of so many ``images``."""
+        mask, device = self.roles[view].mask, self.key.device
+        assert mask is not None
+        numbers = torch.arange(images, device=device) if indices is None else send(indices, device)
+        return mask.draw(self.key + view, numbers, self.grid)
+
+    def branch(self, x: Tensor, role: View = _BOTH, patches: Patches | None = None) -> Branch:
+        """Run views of one role through the networks that see them. The other nodes are placeholders."""
+        if patches is not None and role.predicts_tokens:
+            return self._token_branch(x, patches)
+        nothing = x.new_empty(len(x), 0)
+        if not role.is_online:
+            z = x.new_empty(len(x), self.width)
+            if self.target.needs_projections:
+                with torch.set_grad_enabled(torch.is_grad_enabled() and not self.method.stops_gradient):
+                    z = self.projector(self.encoder(x))
+            return Branch(nothing, z, nothing, self.target.branch(x, z), nothing)
+        h = self.encoder(x) if patches is None else self._context(x, patches).mean(dim=1)
+        z = self.projector(h if self.teacher is None else self.teacher.gate(h))
+        taught = h if self.teacher is None else self.teacher.target.branch(x, h)
+        t = self.target.branch(x, z) if role.is_target else nothing
+        return Branch(h, z, z if self._predicts_late else self.predictor(z), t, taught)
+
+    def after_step(self, nodes: Nodes, progress: float) -> None:
+        """See `SiameseLearner.after_step`. The next step gets new masks."""
+        super().after_step(nodes, progress)
+        if self.grid:
+            self.key += len(self.roles)
+
+    def _passes(self, views: Sequence[Tensor]) -> Iterator[tuple[View, list[int]]]:
+        """Yield each role with the numbers of its views; a user's views of other sizes come separately."""
+        numbers = iter(range(len(views)))
+        for role in (self.method.view_roles or {}).values():
+            for _, alike in groupby(islice(numbers, role.count), lambda number: views[number].shape):
+                yield role, list(alike)
+
+    def _context(self, x: Tensor, patches: Patches) -> Tensor:
+        """Return the encoder's tokens (B, K, Dh) of the context. It never sees another patch."""
+        if self._skips:
+            return tokens_of(self.encoder.body, x, patches.context)
+        return at(tokens_of(self.encoder.body, blanked(x, patches.context, self.grid)), patches.context)
+
+    def _token_branch(self, x: Tensor, patches: Patches) -> Branch:
+        """Return the pooled h, and tokens as z and t.
+
+        A predictor that knows no positions needs a z for each hidden patch. The encoder then gets these
+        patches blank, as in data2vec (Baevski et al. 2022).
+        """
+        hidden = patches.hidden.flatten(1)
+        if self._takes_positions:
+            h = self._context(x, patches)
+        else:
+            h = at(tokens_of(self.encoder.body, blanked(x, patches.context, self.grid)), hidden)
+        z = _each(self.projector, h)
+        encoder, projector = self.target.network if isinstance(self.target, EmaTarget) else self.online  # type: ignore[misc]
+        with torch.set_grad_enabled(torch.is_grad_enabled() and not self.method.stops_gradient):
+            t = _each(projector, at(tokens_of(encoder.body, x), hidden))
+        return Branch(h.mean(dim=1), z, z, t, z)
+
+    def _predicted(self, branch: Branch, patches: Patches) -> Tensor:
+        if self._takes_positions:
+            return self.predictor.at_positions(branch.z, *patches)
+        return _each(self.predictor, branch.z)
+
+    def _of_tokens(self, branches: list[Branch], hidden: list[Tensor], indices: Tensor | None) -> Nodes:
+        """Compute the loss. The method's parts get each token as a row, in place of an image."""
+        h, z, p, t, _ = zip(*branches, strict=True)
+        rows = [[x.flatten(0, 1) for x in node] for node in (z, p, t)]
+        predicted, keys = self.predictor.join(rows[0], rows[1]), self.target.join(rows[2], indices)
+        p, t = (tuple(x.unflatten(0, (len(h[0]), -1)) for x in node) for node in (predicted, keys))
+        loss = self._loss(rows[0], predicted, keys, {"h": h, "z": z, "p": p, "t": t})
+        z_mean, p_mean, t_mean = (tuple(x.mean(dim=1) for x in node) for node in (z, p, t))
+        return Nodes(loss, h, z_mean, p_mean, t_mean, indices, Tokens(z, p, t, tuple(hidden)))
+
+
+def _each(layers: nn.Module, tokens: Tensor) -> Tensor:
+    """Apply layers for vectors to each token (B, T, D)."""
+    out: Tensor = layers(tokens.flatten(0, 1)).unflatten(0, tokens.shape[:2])
+    return out
+
+
+def _grid_of(encoder: Encoder) -> int:
+    if (grid := encoder.grid()) is None:
+        raise UsageError(
+            f"mask: needs an encoder with a token for each patch, and {encoder.settings.name} has none; use "
+            "a ViT of timm such as --model timm/vit_tiny_patch16_224, or your own module that returns tokens"
+        )
+    return grid
