@@ -221,7 +221,7 @@ def names(learner: Learner) -> dict[str, Any]:
 def train(run: Run, settings: RunSettings, learner: Learner, part: ArrayPart, monitor: Monitor) -> int:
     """A plain loop; ends where the loss is no number."""
     method = settings.full_method
-    count = getattr(method, "views", 2)
+    count = getattr(method, "views_per_image", 2)
     batches = Batches(part, settings.make_views(), settings.batch_size, seed=settings.seed, count=count)
     optimizer = build_optimizer(settings.optimizer, learner)
     total, step = EPOCHS * len(batches), 0

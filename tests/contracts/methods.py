@@ -20,6 +20,7 @@ def modules(method):
         return {"supervised"}
     inverse = {"inverse"} if "inv(" in repr(method.pairing) else set()
     steps = {"steps"} if method.distance.kind == "sigreg" else set()
+    steps |= {method.distance.kind} if method.view_roles else set()
     return {type(method.target).__name__, type(method.predictor).__name__, *inverse, *steps}
 
 
@@ -40,6 +41,7 @@ def others_slow(names):
     ]
 
 
+WITH_ROLES = [name for name, entry in CATALOG.items() if getattr(entry.method, "view_roles", None)]
 NEW = first_with_each(parts)
 BY_PART = others_slow(NEW)
 BY_MODULE = others_slow(first_with_each(modules))

@@ -44,11 +44,13 @@ def settings(name: str) -> RunSettings:
         return settings("byol").but(encoder={"name": name}, view_size=16 if name == "resnet-s" else 32)
     out = {} if name in ("distil", "patches") else {"out": 8}  # there it follows the teacher
     changes = {"view_size": 8, "projector": {"hidden": (16,), **out}, "device": "cpu", "precision": "fp32"}
+    if name == "ijepa":  # it has no projector, and needs more patches
+        changes |= {"view_size": 16, "projector": {}}
     return resolve({"method": name, "recipe": "digits-smoke", **changes})
 
 
 def views_of(own: RunSettings) -> int:
-    return getattr(own.full_method, "views", 2)
+    return own.views_per_image
 
 
 def train(name: str, fabric: Fabric) -> dict[str, Any]:

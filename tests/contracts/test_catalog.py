@@ -28,7 +28,7 @@ from stopgrad.training.optimizer import build_optimizer
 from stopgrad.training.pretrain import run
 from stopgrad.training.validation import evaluator
 
-from .methods import BY_MODULE
+from .methods import BY_MODULE, WITH_ROLES
 
 pytestmark = pytest.mark.usefixtures("small_encoder")
 FACTS = DataFacts(1, (0.3,), (0.25,), tuple("abcd"), 128)
@@ -46,7 +46,7 @@ def settings(name: str, **changes) -> RunSettings:
             "recipe": "digits-smoke",
             "data": {"limit": 48},
             "batch_size": 24,
-            "projector": {"hidden": (16,), **out},
+            "projector": {} if name == "ijepa" else {"hidden": (16,), **out},
             "epochs": 1,
             "evaluation": {"images": 24, "control": False, "calibrated": False},
             **changes,
@@ -56,7 +56,7 @@ def settings(name: str, **changes) -> RunSettings:
 
 def count_of(own: RunSettings) -> int:
     """Views of an image."""
-    return own.full_method.views if isinstance(own.full_method, Method) else 2
+    return own.views_per_image
 
 
 def batch(count: int = 24, seed: int = 0, views: int = 2) -> tuple[tuple[Tensor, ...], Tensor]:
@@ -171,8 +171,9 @@ def slow_loss(method: Method | Supervised, learner: Learner, views, labels: Tens
         )
 
 
-@every_method
+@pytest.mark.parametrize("name", [name for name in CATALOG if name not in WITH_ROLES])
 def test_the_loss_is_the_equation(name):
+    """Those of methods whose views have roles are in tests/methods/test_published.py."""
     own = settings(name)
     learner = build_learner(own, FACTS).double()
     views, labels = batch(count=24, views=count_of(own))
@@ -204,6 +205,9 @@ def test_every_weight_learns_or_follows(name):
     before = {key: weight.clone() for key, weight in learner.named_parameters()}
     take_step(learner, own)
     for key, weight in learner.named_parameters():
+        if name == "ijepa" and key.endswith("pos_embed"):  # sines and cosines
+            assert torch.equal(weight, before[key])
+            continue
         stands = taught and key.startswith("target.")
         assert torch.equal(weight, before[key]) == stands, f"{key} stood still, or did not"
         follows = key.startswith("target.") or (key.startswith("predictor.") and not weight.requires_grad)

@@ -20,6 +20,7 @@ from lightning_fabric import Fabric
 from torch.utils._python_dispatch import TorchDispatchMode
 from torch.utils._pytree import tree_leaves, tree_map
 
+from stopgrad.config.recipes import small_vit
 from stopgrad.config.resolve import resolve
 from stopgrad.data.augment import HorizontalFlip
 from stopgrad.data.batches import Batches
@@ -146,7 +147,7 @@ def trainer(settings):
     )
     own = Batches(
         images(1, SIZE), FLIPS, BATCH, seed=0, device=META,
-        count=getattr(settings.full_method, "views", 2),
+        count=settings.views_per_image,
     )  # fmt: skip
     without = dict.fromkeys(("folder", "evaluate", "metrics", "monitor"))
     step = Step(settings=settings, fabric=fabric, state=state, normalise=lambda x: x - 0.3)
@@ -162,6 +163,8 @@ def trainer(settings):
         *(pytest.param({"method": one.id}, id=one.id, marks=one.marks) for one in BY_PART),
         pytest.param({"accumulate": 2}, id="accumulate"),
         pytest.param({"optimizer": {"clip": 1.0}}, id="clip"),
+        pytest.param({"optimizer": {"clip": 1.0, "clip_each": True, "final_weight_decay": 0.1}}, id="each"),
+        pytest.param({"method": "mean-shift", "distance": {"blend": True}}, id="blend"),
     ],
 )
 @pytest.mark.usefixtures("small_encoder")
@@ -171,6 +174,8 @@ def test_a_step_never_waits(changes, monkeypatch):
         "recipe": "digits-smoke", "view_size": SIZE, "projector": {"hidden": (16,)},
         "batch_size": BATCH, "precision": "fp32",
     }  # fmt: skip
+    if changes.get("method") == "ijepa":  # it has no projector, and needs more patches
+        tiny |= {"projector": {}, "encoder": {"name": small_vit(SIZE // 4, 16, 1)}}
     own = trainer(resolve({"method": "byol", **tiny, **changes}))
     with RemembersShapes():
         two_batches = list(own.batches.epoch(0))

@@ -64,6 +64,7 @@ BEYOND = {
     },
     "target": {"simsiam-moving-average"},
     "method": {"supervised"},
+    "view_roles": {"dino", "ijepa", "mean-shift"},
 }  # fmt: skip
 FAR = {"simsiam", "simsiam-nosg", "byol", "byol-nosg"}
 

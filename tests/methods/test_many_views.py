@@ -16,7 +16,11 @@ from stopgrad.theory.flow.model import Flow
 from stopgrad.theory.sgd import learner_of, optimizer_of
 
 FIVE = ["byol", "simsiam", "directpred", "isoloss", "raft"]
-OF_PAIRS = [name for name in CATALOG if name not in ("supervised", "simsiam-eoa", "sigreg")]
+OF_PAIRS = [
+    name
+    for name in CATALOG
+    if name not in ("supervised", "simsiam-eoa", "sigreg", "dino", "ijepa", "mean-shift")
+]
 
 
 def normal(*shape, seed=0):

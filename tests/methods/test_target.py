@@ -333,9 +333,9 @@ def test_no_graph_is_made_where_none_is_wanted():
 
 def test_a_pairing_names_no_view_that_a_step_does_not_have():
     third = (Pair(query="p1", key="sg(p(t3))"),)
-    assert Method(target=Expectation(views=3), pairing=third).views == 3
+    assert Method(target=Expectation(views=3), pairing=third).views_per_image == 3
     for target in (Same(), Ema(), Memory()):
-        assert Method(target=target).views == 2
+        assert Method(target=target).views_per_image == 2
         with pytest.raises(ValidationError, match=r"pairing: sg\(p\(t3\)\) is of a view beyond the 2"):
             Method(target=target, pairing=third)
 
@@ -386,7 +386,7 @@ def test_it_goes_on_where_it_was_saved(name):
     def step(learner, number):
         optimizer = torch.optim.SGD([w for w in learner.parameters() if w.requires_grad], lr=0.1)
         indices = torch.randperm(40, generator=torch.Generator().manual_seed(number))[:8]
-        nodes = learner([x.float() for x in views(own.full_method.views, seed=number)], None, indices)
+        nodes = learner([x.float() for x in views(own.views_per_image, seed=number)], None, indices)
         optimizer.zero_grad()
         nodes.loss.backward()
         optimizer.step()

@@ -265,7 +265,7 @@ def test_a_run_is_refused_before_anything_is_written(tiny, tmp_path):
 def test_networks_and_loss_are_one_graph(changes, small_encoder):
     net = learner(**changes, projector={"hidden": (), "out": 8})
     given = (
-        [views(number)[0] for number in range(getattr(net, "method", PAIR).views)],
+        [views(number)[0] for number in range(getattr(net, "method", PAIR).views_per_image)],
         LABELS,
         torch.arange(IMAGES),
     )

@@ -13,6 +13,7 @@ from stopgrad.training.setup import build_trainer
 from .replay import tape_for_graph
 
 MAIN = ["byol", "simsiam", "directpred", "isoloss", "raft", "sigreg", "simsiam-moving-average"]
+MAIN += ["dino", "ijepa", "mean-shift"]
 BEFORE_VIEW = {"timing": "before-view", "eps": 0.0, "floor": 1e-3, "solver": "products", "noise": 0.1}
 
 

@@ -21,7 +21,7 @@ def paths(value, path=""):
     """Of all settings in nested ones, with [] for the entries of lists."""
     if isinstance(value, dict):
         for key, inner in value.items():
-            yield from paths(inner, f"{path}.{key}".lstrip("."))
+            yield from paths(inner, f"{path}.{'NAME' if path == 'view_roles' else key}".lstrip("."))
     elif isinstance(value, list) and value and isinstance(value[0], dict):
         yield from paths(value[0], f"{path}[]")
     else:
@@ -47,6 +47,8 @@ def test_defaults_are_as_said():
             setting.default in ("", "needed", "by the recipe", "from your code")
             or "[" in setting.path
             or group.path == "views"
+            or group.path.startswith("view_roles")
+            or group.kind == "kind=transformer"  # it needs a mask
         ):
             continue
         base = {group.path: {"kind": group.kind[5:]}} if group.kind else {}

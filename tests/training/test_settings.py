@@ -37,7 +37,9 @@ def test_yaml_round_trip(method, recipe):
 def test_sentence_is_the_catalogues_up_to_the_recipe(method):
     settings = resolve({"method": method, "recipe": "digits"})
     entry = CATALOG[method].method
-    assert settings.full_method.but(target=entry.target, predictor=entry.predictor) == entry
+    sized = ("target", "predictor", *(("distance", "view_roles", "projector") if entry.view_roles else ()))
+    assert settings.full_method.but(**{name: getattr(entry, name) for name in sized}) == entry
+    assert settings.distance.kind == entry.distance.kind
     assert settings.full_method.target.kind == entry.target.kind
     assert settings.full_method.predictor.kind == entry.predictor.kind
     assert settings.projector.final_bn == CATALOG[method].projector.final_bn
@@ -51,7 +53,11 @@ def test_every_recipe_serves_every_method(monkeypatch):
             settings = resolve({"method": method, "recipe": recipe})
             assert (settings.method, settings.recipe) == (method, recipe)
             own = RECIPES[recipe] | RECIPES[recipe].get("methods", {}).get(method, {})
-            for_digits = {"one-core": round(300_000 / 4096), "one-gpu": 200}
+            for_digits = {
+                "one-core": round(300_000 / 4096),
+                "one-gpu": 200,
+                "small-vit": round(300_000 / 4096),
+            }
             epochs = for_digits.get(recipe, own["epochs"])
             assert (settings.epochs, settings.batch_size) == (epochs, own["batch_size"])
 

@@ -35,7 +35,9 @@ def _two_cores(monkeypatch):
 
 def parts_side_by_side(method):
     """A loss that runs the predictor again, or has views without gradients, goes another way."""
-    another_way = isinstance(method, Method) and (method.calls_predictor or method.views > 2)
+    another_way = isinstance(method, Method) and (
+        method.calls_predictor or method.views_per_image > 2 or method.view_roles
+    )
     return set() if another_way else parts(method)
 
 

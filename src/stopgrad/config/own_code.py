@@ -132,7 +132,9 @@ def _views(given: Any) -> dict[str, Any]:
     options: Mapping[str, Any] = {}
     if isinstance(given, Mapping) and is_reference(given.get("kind")):
         given, options = given["kind"], {name: one for name, one in given.items() if name != "kind"}
-    if isinstance(given := imported(given, "views") if is_reference(given) else given, list | tuple):
+    if is_reference(given):
+        given, options = imported(given, "views"), {"code": given, **options}  # suggested commands repeat it
+    if isinstance(given, list | tuple):
         given = [imported(one, "views") if is_reference(one) else one for one in given]
     try:
         split = split_views(list(given.values()) if _has_roles(given) else given)
@@ -141,7 +143,7 @@ def _views(given: Any) -> dict[str, Any]:
     settings = {"view_roles": _said(split["view_roles"])} if "view_roles" in split else {}
     if "views" in split:
         own = _part(OwnViews, PerView.of(split["views"]), "views")
-        settings["views"] = {**own, **options} if options and isinstance(own, Mapping) else own
+        settings["views"] = {**own, **options} if isinstance(own, Mapping) and "code" in own else own
     return settings
 
 

@@ -188,6 +188,7 @@ def family_of(parts: Mapping[str, Any]) -> str | None:
             and target.get("centring") is None
             and parts.get("teacher") is None
             and parts.get("terms") is None
+            and parts.get("view_roles") is None
         )
     except (KeyError, TypeError):
         return None

@@ -530,6 +530,12 @@ class SiameseLearner(Learner):
             loss = loss + self.teacher(h, taught, indices)
         return Nodes(loss, h, z, p, t, indices)
 
+    def loss_of(self, nodes: Nodes) -> Tensor:
+        """Compute the loss of a step's nodes again, without that of an additional teacher."""
+        own = nodes.tokens or nodes
+        z, p, t = ([x.flatten(0, -2) for x in node] for node in (own.z, own.p, own.t))
+        return self._loss(z, p, t, {"h": nodes.h, "z": own.z, "p": own.p, "t": own.t})
+
     def _loss(
         self,
         z: Sequence[Tensor],

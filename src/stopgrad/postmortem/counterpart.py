@@ -104,6 +104,10 @@ def counterpart(settings: RunSettings) -> Counterpart | NoCounterpart:
         return NoCounterpart(_reason(method) or "")
     if method.own_parts:
         return NoCounterpart(f"{next(iter(method.own_parts))}: the theory does not cover your own code")
+    if method.view_roles is not None:
+        return NoCounterpart("view_roles: the theory covers only views that are alike, for both networks")
+    if settings.projector.kind == "prototypes":
+        return NoCounterpart("projector: the theory does not cover prototypes")
     if not isinstance(method.gradient, Exact | StraightThrough):
         # these gradients are not valid with the Euclidean distance, so `predict` cannot be called
         kind = method.gradient.kind
@@ -168,7 +172,7 @@ def _nearest(method: Method) -> tuple[Method, list[Replacement]]:
     if isinstance(predictor, Mlp):
         replaced.append(Replacement("MLP predictor", "linear"))
         method = method.but(predictor=Linear(symmetric=predictor.symmetric))
-    if isinstance(target, Ema) and target.schedule == "cosine":
+    if isinstance(target, Ema) and target.schedule != "constant":
         replaced.append(Replacement("schedule of the EMA", "its mean"))
         method = method.but(target=target.but(schedule="constant", tau=(1 + target.tau) / 2))
     return method, replaced

@@ -25,9 +25,11 @@ from stopgrad.methods.distances import (
     DistanceSettings,
     Euclidean,
     InfoNce,
+    Neighbours,
     NtXent,
     SigReg,
     SimpleContrastive,
+    SmoothL1,
     SquaredL2,
     StandardisedMse,
     Triplet,
@@ -194,6 +196,11 @@ def loop_sigreg(q, k):
     return 0.95 * pairs(square, q, k) / (4 * len(q[0])) + 0.05 * tested
 
 
+def loop_smooth_l1(q, k):
+    errors = [abs(x - y) for a, b in zip(q, k, strict=True) for x, y in zip(a, b, strict=True)]
+    return mean(e * e / 2 if e < 1 else e - 0.5 for e in errors)
+
+
 def loop_cross_entropy(own, teacher):
     def one(a, b):
         wanted, found = softmax(b, teacher), softmax(a, own)
@@ -221,6 +228,9 @@ ROWS = [
     Row(Euclidean(), lambda q, k: pairs(square, q, k) / 2),
     Row(CrossEntropy(), loop_cross_entropy(0.1, 0.04)),
     Row(CrossEntropy(temperature=0.7, teacher_temperature=2), loop_cross_entropy(0.7, 2)),
+    Row(SmoothL1(), lambda q, k: loop_smooth_l1(q, [standard(row) for row in k])),
+    Row(SmoothL1(standardise=False), loop_smooth_l1),
+    Row(Neighbours(), lambda q, k: pairs(square, l2(q), l2(k))),  # without a training's queue
     Row(InfoNce(), loop_infonce),
     Row(InfoNce(temperature=3), lambda q, k: loop_infonce(q, k, 3)),
     Row(NtXent(), loop_nt_xent),

@@ -74,6 +74,8 @@ def _beyond_distance(method: Method) -> str | None:
 
 
 def _beyond_pairing(method: Method) -> str | None:
+    if method.view_roles is not None:
+        return "the theory covers only views that are alike, for both networks"
     if set(method.pairing) != set(CROSS_VIEW) or len(method.pairing) != len(CROSS_VIEW):
         return f"the theory only covers {' + '.join(map(str, CROSS_VIEW))}"
     return None
@@ -81,7 +83,7 @@ def _beyond_pairing(method: Method) -> str | None:
 
 def _beyond_target(method: Method) -> str | None:
     if isinstance(method.target, Same):
-        return None
+        return None if method.target.centring is None else "the theory does not cover centring"
     if not isinstance(method.target, Ema):
         return f"the theory covers 'same' and 'ema', but not '{method.target.kind}'"
     if method.target.init != "copy":
