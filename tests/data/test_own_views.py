@@ -77,7 +77,7 @@ def test_views_have_the_size_and_the_number_that_the_code_gives():
         (lambda x: (x - 0.5) / 0.2, "leave out any normalisation"),
         (lambda x: 255 * x, "images are in"),
         (lambda x: None, "must return a tensor, an array or a PIL image, or a list of them, got NoneType"),
-        (lambda x: [x, x[:, :4, :4]], "must have one shape"),
+        (lambda x: [x, x[:, :4, :6]], "must have one shape"),
         (lambda x: x[:2], r"must return images \(3, H, W\), got \(2, 8, 8\)"),
         (lambda x: x.nothing, r"lambda failed in test_own_views.py, line \d+: AttributeError"),
     ],

@@ -263,7 +263,8 @@ def test_a_run_is_refused_before_anything_is_written(tiny, tmp_path):
     ids=str,
 )
 def test_networks_and_loss_are_one_graph(changes, small_encoder):
-    net = learner(**changes, projector={"hidden": (), "out": 8})
+    kind = {"kind": "mlp"} if changes["method"] == "ijepa" else {}
+    net = learner(**changes, projector={"hidden": (), "out": 8, **kind})
     given = (
         [views(number)[0] for number in range(getattr(net, "method", PAIR).views_per_image)],
         LABELS,

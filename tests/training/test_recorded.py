@@ -27,7 +27,10 @@ def trained(brief, in_one_thread):
     """Takes six steps. Returns whether they were replayed, and the state after them."""
 
     def train(records, **changes):
-        settings = complete(brief(**changes))
+        heads = (
+            {"projector": {"kind": "mlp"}} if changes.get("method") == "ijepa" else {}
+        )  # `brief` sizes one
+        settings = complete(brief(**changes, **heads))
         trainer = build_trainer(Session.open(settings, launch(settings)), None, None)
         trainer.step.records = records
         with trainer.step.replaying():

@@ -5,14 +5,15 @@ Legend: B images, N patches of a view, K of them in the context, T hidden; h, z,
 
 from collections.abc import Iterator, Sequence
 from itertools import groupby, islice
+from typing import Any
 
 import torch
 from torch import Tensor, nn
 
 from stopgrad._utils.devices import send
 from stopgrad.errors import UsageError
+from stopgrad.methods.learner import Branch, Nodes, SiameseLearner, Tokens
 from stopgrad.methods.masks import Patches
-from stopgrad.methods.method import Branch, Method, Nodes, SiameseLearner, Tokens
 from stopgrad.methods.roles import View
 from stopgrad.methods.target_modules import EmaTarget
 from stopgrad.networks.encoders import Encoder
@@ -32,7 +33,7 @@ class RoleLearner(SiameseLearner):
 
     def __init__(
         self,
-        method: Method,
+        method: Any,
         encoder: Encoder,
         projector: ProjectorSettings,
         images: int | None = None,

@@ -13,7 +13,7 @@ from stopgrad.config.schema import RunSettings
 from stopgrad.data.batches import Batch
 from stopgrad.errors import UsageError
 from stopgrad.evaluation import online_probe
-from stopgrad.methods.method import Nodes, Tokens
+from stopgrad.methods.learner import Nodes, Tokens
 from stopgrad.methods.precision import repeatable_convolutions
 from stopgrad.networks.heads import PrototypeHead
 from stopgrad.runs.fabric import Fabric
