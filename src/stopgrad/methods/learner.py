@@ -5,7 +5,6 @@ The legend is that of `stopgrad.methods.method`. A ``method`` is its `Method`, w
 
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
-from itertools import groupby
 from typing import Any, NamedTuple
 
 import torch
@@ -32,6 +31,20 @@ class Branch(NamedTuple):
     p: Tensor
     t: Tensor
     taught: Tensor = torch.empty(0)
+
+    def split(self, views: int) -> list["Branch"]:
+        """Return the nodes of each of several views that have passed as one batch."""
+        return [Branch(*own) for own in zip(*(node.chunk(views) for node in self), strict=True)]
+
+
+def of_one_size(views: Sequence[Tensor], numbers: range) -> list[list[int]]:
+    """Group the numbers of consecutive views that can pass as one batch."""
+    groups: list[list[int]] = []
+    for number in numbers:
+        if not groups or views[number].shape != views[number - 1].shape:
+            groups.append([])
+        groups[-1].append(number)
+    return groups
 
 
 class Tokens(NamedTuple):
@@ -155,9 +168,8 @@ class SiameseLearner(Learner):
         """See `Learner.forward`. Views that only the target needs are computed without gradients."""
         branches: list[Branch] = []
         if self.method.view_passes == "joint":
-            for alike in (list(own) for _, own in groupby(views, lambda view: view.shape)):
-                nodes = (node.chunk(len(alike)) for node in self.branch(torch.cat(alike)))
-                branches += [Branch(*own) for own in zip(*nodes, strict=True)]
+            for alike in of_one_size(views, range(len(views))):
+                branches += self.branch(torch.cat([views[number] for number in alike])).split(len(alike))
             return self.join(branches, labels, indices)
         for number, x in enumerate(views, start=1):
             with torch.set_grad_enabled(torch.is_grad_enabled() and self.target.learns_from(number)):

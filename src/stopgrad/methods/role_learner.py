@@ -3,8 +3,7 @@
 Legend: B images, N patches of a view, K of them in the context, T hidden; h, z, p and t as in `Method`.
 """
 
-from collections.abc import Iterator, Sequence
-from itertools import groupby, islice
+from collections.abc import Sequence
 from typing import Any
 
 import torch
@@ -12,7 +11,7 @@ from torch import Tensor, nn
 
 from stopgrad._utils.devices import send
 from stopgrad.errors import UsageError
-from stopgrad.methods.learner import Branch, Nodes, SiameseLearner, Tokens
+from stopgrad.methods.learner import Branch, Nodes, SiameseLearner, Tokens, of_one_size
 from stopgrad.methods.masks import Patches
 from stopgrad.methods.roles import View
 from stopgrad.methods.target_modules import EmaTarget
@@ -68,7 +67,7 @@ class RoleLearner(SiameseLearner):
             branch = self.branch(x, role, patches)
             if patches is not None and role.predicts_tokens:
                 branch = branch._replace(p=self._predicted(branch, patches))
-            branches += map(Branch._make, zip(*(node.chunk(len(numbers)) for node in branch), strict=True))
+            branches += branch.split(len(numbers))
         return (
             self._of_tokens(branches, hidden, indices)
             if self.roles[0].predicts_tokens
@@ -105,12 +104,13 @@ class RoleLearner(SiameseLearner):
         if self.grid:
             self.key += len(self.roles)
 
-    def _passes(self, views: Sequence[Tensor]) -> Iterator[tuple[View, list[int]]]:
-        """Yield each role with the numbers of its views; a user's views of other sizes come separately."""
-        numbers = iter(range(len(views)))
+    def _passes(self, views: Sequence[Tensor]) -> list[tuple[View, list[int]]]:
+        """Return each role with the numbers of its views; a user's views of other sizes come separately."""
+        first, passes = 0, []
         for role in (self.method.view_roles or {}).values():
-            for _, alike in groupby(islice(numbers, role.count), lambda number: views[number].shape):
-                yield role, list(alike)
+            passes += [(role, alike) for alike in of_one_size(views, range(first, first + role.count))]
+            first += role.count
+        return passes
 
     def _context(self, x: Tensor, patches: Patches) -> Tensor:
         """Return the encoder's tokens (B, K, Dh) of the context. It never sees another patch."""

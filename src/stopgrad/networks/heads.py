@@ -54,8 +54,6 @@ class ProjectorSettings(Frozen):
     def _has_layers(self) -> Self:
         if self.out is None and self.kind != "none":
             raise ValueError("out: is null only without a projector")
-        if self.kind == "prototypes" and self.final_bn != "none":
-            raise ValueError("final_bn: a projector with prototypes has no batch normalisation")
         if self.kind == "none":
             for name in ("hidden", "final_bn", "hidden_affine", "bias"):
                 if getattr(self, name) != type(self).model_fields[name].default:
@@ -69,13 +67,16 @@ class PrototypeHead(nn.Module):
     So the projections stay narrow, and a predictor can come before the `scores`.
     """
 
-    def __init__(self, widths: Sequence[int], prototypes: int) -> None:
+    def __init__(self, widths: Sequence[int], prototypes: int, final_bn: str = "none") -> None:
         super().__init__()
         layers = [nn.Linear(*sizes) for sizes in pairwise(widths)]
         for layer in layers:
             nn.init.trunc_normal_(layer.weight, std=0.02)
             nn.init.zeros_(layer.bias)
         self.layers = nn.Sequential(*[one for layer in layers for one in (layer, nn.GELU())][:-1])
+        if final_bn != "none":
+            self.layers[-1].bias = None  # type: ignore[assignment]
+            self.layers.append(nn.BatchNorm1d(widths[-1], affine=final_bn == "affine"))
         self.prototypes = nn.Parameter(torch.empty(prototypes, widths[-1]))
         self.reset_parameters()
 
@@ -111,7 +112,7 @@ def build_projector(settings: ProjectorSettings, width: int) -> nn.Module:
         return nn.Identity()
     assert settings.out is not None
     if settings.kind == "prototypes":
-        return PrototypeHead([width, *settings.hidden, settings.out], settings.prototypes)
+        return PrototypeHead([width, *settings.hidden, settings.out], settings.prototypes, settings.final_bn)
     layers: list[nn.Module] = []
     for outputs in settings.hidden:
         layers += [
