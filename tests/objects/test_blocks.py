@@ -36,7 +36,7 @@ def adapted(folder, patch, images="fields", objects="masks", **more):
     patch.setattr("stopgrad.adaptation.sources.LOOKED_AT", 16)
     patch.setattr("stopgrad.jobs.new_runs.write_report", lambda *_: None)
     patch.setattr("stopgrad.evaluation.passes.Passes.pace", lambda *_, **__: (0.01, 0.01))
-    given = {"objects": objects, "brief": True, "views": 1, "quiet": True}
+    given = {"objects": objects, "brief": True, "views": 1, "quiet": True, "layers": "fields"}
     return sg.adapt(images, "run", **given | more)["adapted"]
 
 
@@ -262,12 +262,14 @@ def test_the_key_of_a_large_object_changes_with_its_block():
 def test_blocks_that_cannot_be_had(tmp_path, monkeypatch, given, reason):
     write_study(12)
     with pytest.raises(UsageError, match=f"layers=fields: not possible .*{reason}"):
-        adapted(tmp_path, monkeypatch, layers="fields", **given)
+        adapted(tmp_path, monkeypatch, **given)
 
 
-def test_sparse_fields_get_windows(tmp_path, monkeypatch):
+def test_rings_get_windows(tmp_path, monkeypatch):
     write_study(12, ids=(1, 2, 3))
-    assert adapted(tmp_path, monkeypatch)["encoder"].endswith("/timm/test_resnet@96[1r3,2r3,3r3]")
+    assert adapted(tmp_path, monkeypatch, layers="rings")["encoder"].endswith(
+        "/timm/test_resnet@96[1r3,2r3,3r3]"
+    )
     ids = found("masks").images.ids[:6]
     labels = write_rows("labels.csv", [("id", "label"), *((name, true_class(name)) for name in ids)])
     sg.classify("run", "classes.csv", labels=labels, quiet=True)

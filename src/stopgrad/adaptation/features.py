@@ -186,9 +186,11 @@ class Features:
         return _finite(features)
 
     def _of_objects(self, part: Part, rows: Tensor, views: Sequence[int], strength: Strength) -> Tensor:
-        """Do `of` for crowded fields. The objects of a block share a view, so "both" means "strong"."""
+        """Do `of` for an encoder that needs outlines. The objects of a block share a view, so "both" means "strong"."""
         settings, began = self.settings, time.perf_counter()
         mild, strong = make_views(settings.window_size, settings.ignore, self.guessed, settings.data.spectral)
+        if settings.layers == "own":  # the brightness or the sharpness of a stain may be all that counts
+            strong = partly_ignoring(mild, self.guessed)
         versions = [(mild if strength == "mild" else strong, settings.seed, n) if n else None for n in views]
         features = of_objects(Forward(self.passes.device), Joined(self.sources), part, rows, versions)
         self.passes.seconds += time.perf_counter() - began

@@ -18,6 +18,7 @@ from stopgrad.adaptation.share import DETAILED, Evidence, confusion, familiarity
 from stopgrad.evaluation._nearest import nearest
 from stopgrad.methods.predictors.fixed_point import PairMoments, Solution, leading_axes
 from stopgrad.networks.adapted import Adapted, Family, Source
+from stopgrad.networks.cutouts import MEASURED
 
 RANK = 768
 """R: the number of principal components that the solver gets."""
@@ -25,6 +26,8 @@ NEIGHBOURS, IMAGES_A_NEIGHBOUR = 4, 25
 """Number of similar images that also count as views of an image. Small sets get fewer."""
 DAMPED = 0.1
 """Share of a layer's mean deviation that is added to that of each feature, before it is standardised."""
+ROUNDING = 1e-3
+"""What is added to the deviation of a measurement."""
 
 
 class Candidate(NamedTuple):
@@ -187,7 +190,8 @@ class Sample:
                 scale[columns] = weights.get((number, layer), 0.0) / deviation
             if deviation and standardised:
                 own = self.features[:, 0, columns].std(0, correction=0)
-                factors = 1 / (own + DAMPED * own.mean())
+                # measurements have different units, so a small deviation says nothing about their worth
+                factors = 1 / (own + (ROUNDING if layer == MEASURED else DAMPED * own.mean()))
                 scale[columns] *= factors * deviation / (own * factors).norm()
         used = scale.nonzero()[:, 0] if scale.any() else torch.arange(1)
         rows = self.features.flatten(0, 1).index_select(1, used).sub_(self.centre[used]).mul_(scale[used])

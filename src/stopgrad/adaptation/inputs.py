@@ -13,7 +13,7 @@ from stopgrad._utils.resize import NO_BORDER
 from stopgrad.adaptation import detail
 from stopgrad.adaptation._versions import rule_options
 from stopgrad.adaptation.features import Cache, Features, make_views, pool_of
-from stopgrad.adaptation.for_objects import sampled_at_once, with_object_defaults
+from stopgrad.adaptation.for_objects import sampled_at_once, with_object_defaults, with_object_layers
 from stopgrad.adaptation.framing import Framing, find_focus, find_trim
 from stopgrad.adaptation.guesses import LabelledPart, contradicted
 from stopgrad.adaptation.overhead import measure_overhead
@@ -72,9 +72,9 @@ class AdaptInputs:
             if data.names_batches and not (dataset.partition and dataset.partition.batches):
                 raise no_batches(data)
             settings = settings.but(data=settings.data.but(**dataset.decided))
-            find = partial(
-                find_sources, settings.sources, settings.drop_registers, only_one=bool(data.objects)
-            )
+            settings = with_object_layers(settings)
+            only_one, is_small = bool(data.objects), settings.layers == "own"
+            find = partial(find_sources, settings.sources, settings.drop_registers, only_one, is_small)
             found, notes = on_first(fabric, find)
             settings, found = with_object_defaults(settings, found, dataset)
         return cls(settings, fabric, dataset, found, notes, passes_on(fabric.device, settings.data.workers))
@@ -151,7 +151,8 @@ class AdaptInputs:
             number, images = judge_of(self.found), self._images(PATCH_IMAGES, framing)
             free = replace(self.found[number], settings=self.found[number].settings.but(size=None))
             share = SHARES[-1] if self.given.data.objects else HALF  # their windows are small
-            source = self._source(number, free.size_at(share), or_published=True)
+            size = (self.found[number] if self.given.layers == "own" else free).size_at(share)
+            source = self._source(number, size, or_published=True)
             if free.is_patches:
                 self._fitted_patches(source, framing)
             self._traits = look(source, self.dataset.train, images, self.passes, framing)
@@ -258,7 +259,10 @@ class AdaptInputs:
         one, layers = self.found[number], self.given.layers
         if number not in self._loaded or self._loaded[number].name.size != size:
             try:
-                source = one.load(size, self.dataset.channels, one.download is None or one.download.done)
+                usual = (self.given.object_size or 0) if layers == "own" else 0
+                source = one.load(
+                    size, self.dataset.channels, one.download is None or one.download.done, usual
+                )
             except UsageError:
                 if not or_published:
                     raise

@@ -15,7 +15,7 @@ from stopgrad.adaptation._versions import rule_options
 from stopgrad.adaptation.framing import LOOKED_AT, describe_framing
 from stopgrad.adaptation.rule import Traits
 from stopgrad.adaptation.sources import FoundSource, judge_of
-from stopgrad.config.adapt import AdaptSettings
+from stopgrad.config.adapt import WITH_OUTLINES, AdaptSettings
 from stopgrad.embedding import cheap
 from stopgrad.errors import UsageError
 from stopgrad.runs.time_limit import TARGET, comparison_time
@@ -172,7 +172,8 @@ class Plan:
         """Time to fit the cheap head. The quickest pretrained source stands for its network."""
         pretrained = [number for number, one in enumerate(self.sources) if not one.is_patches]
         paces = [self._pace(number, min(cheap.SIZE, self.sizes[number])) for number in pretrained]
-        is_cheap = self.given.layers == "fields" or (self.given.layers == "rings" and len(self.sources) == 1)
+        layers = self.given.layers
+        is_cheap = layers in WITH_OUTLINES or (layers == "rings" and len(self.sources) == 1)
         passes = min(self.images, SAMPLE) * (self.given.fast + (not is_cheap))
         return passes * (min(paces) + self.reading) if paces else 0.0
 
@@ -244,6 +245,10 @@ class Plan:
             )
         if self.given.omits_details:
             lines.append("fine details are left out, which is faster (to keep them, add --set detail=full)")
+        if self.given.layers == "own":
+            lines.append(
+                f"each object is seen by itself, and is usually {self.given.object_size} pixels long"
+            )
         if self.given.layers == "fields":
             lines.append("each pass serves many objects (for one each, add --set layers=rings)")
         lines += self.shortfall

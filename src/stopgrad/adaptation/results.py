@@ -24,7 +24,7 @@ from stopgrad.adaptation.for_objects import crowd
 from stopgrad.adaptation.labels import save_label_map
 from stopgrad.adaptation.plan import REPORT, held_out
 from stopgrad.adaptation.rule import FOR_OBJECTS
-from stopgrad.config.adapt import AdaptSettings, checkpoint_settings
+from stopgrad.config.adapt import WITH_OUTLINES, AdaptSettings, checkpoint_settings
 from stopgrad.data.sample import ViewSample
 from stopgrad.data.sources import ArrayPart, Dataset
 from stopgrad.diagnostics import quality
@@ -142,7 +142,7 @@ def _keep_for_later(
     keep_vectors(folder, batches, began, features.settings.device)
     layers = features.settings.layers
     # a cheap encoder would save little beside one network on a window, or a pass that objects share
-    is_cheap = layers == "fields" or (layers == "rings" and len(features.sources) == 1)
+    is_cheap = layers in WITH_OUTLINES or (layers == "rings" and len(features.sources) == 1)
     if not is_cheap and (cheap := fit_cheap_head(encoder, pool.images, pool.adapted, features.passes.device)):
         cheap.save(folder)
     features.cache.write("kept-for", weights)

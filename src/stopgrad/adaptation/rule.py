@@ -17,6 +17,7 @@ from stopgrad.data.arrangement import ALIGNED, cosines
 from stopgrad.errors import UsageError
 from stopgrad.methods.predictors.fixed_point import POWER, RIDGE
 from stopgrad.networks.adapted import OUTPUT, Family
+from stopgrad.networks.cutouts import MEASURED
 from stopgrad.networks.regions import PIXELS, SHAPE
 
 Mixture = Layers | Literal["mixed"]
@@ -52,7 +53,18 @@ FIELDS: dict[Family, dict[str, float]] = {
     "convolutional": {"3m3": 1, "2m3": 1, "1m3": 1, PIXELS: 1, SHAPE: 0.43},
 }
 """The same for the objects of a block."""
-FOR_OBJECTS: dict[Mixture | None, dict[Family, dict[str, float]]] = {"rings": RINGS, "fields": FIELDS}
+OWN: dict[Family, dict[str, float]] = {
+    "transformer": {"4o2": 1, "3o2": 1, MEASURED: 1.6},
+    "convolutional": {"3o2": 1, "2o2": 1, "1o2": 1, MEASURED: 2},
+    "patches": {"1o2": 1, MEASURED: 2},
+    "opaque": {OUTPUT: 1, MEASURED: 1.2},
+}
+"""The same for an object by itself."""
+FOR_OBJECTS: dict[Mixture | None, dict[Family, dict[str, float]]] = {
+    "own": OWN,
+    "rings": RINGS,
+    "fields": FIELDS,
+}
 MINOR = 0.3
 """Factor for the weights of all sources but the first, for objects."""
 WEIGHTINGS: dict[Mixture, tuple[float, float]] = {
@@ -60,6 +72,7 @@ WEIGHTINGS: dict[Mixture, tuple[float, float]] = {
     "objects": (1.0, 1.25),
     "shapes": (RIDGE, POWER),
     "textures": (RIDGE, POWER),
+    "own": (10.0, 0.5),
     "rings": (30.0, 0.5),
     "fields": (30.0, 0.5),
 }
@@ -143,6 +156,8 @@ def layers_of(family: Family, layers: Layers | None = None) -> tuple[str, ...]:
     Raises:
         UsageError: for the layers "fields" of a network without feature maps.
     """
+    if layers == "own":
+        return tuple(OWN[family])
     if layers == "fields":  # the own vector would be that of the whole block, so the last map stands for it
         if family not in FIELDS:
             raise UsageError(

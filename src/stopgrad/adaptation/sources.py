@@ -22,6 +22,7 @@ from stopgrad.evaluation.passes import Passes, drawn, read, whole
 from stopgrad.evaluation.published import USUAL_SIZE, Published
 from stopgrad.networks._unset import unset_encoder
 from stopgrad.networks.adapted import ADAPTED, OUTPUT, Joined, Source, SourceName, set_precision
+from stopgrad.networks.cutouts import channels_for, source_of
 from stopgrad.networks.encoders import Encoder, EncoderSettings, build_encoder, patch_size
 from stopgrad.networks.hub import HUB, Download, Unreachable, about
 from stopgrad.networks.patches import PATCHES, PatchEncoder
@@ -62,26 +63,28 @@ class FoundSource:
         step = patch if patch >= 8 else 32  # networks with stages halve the sides five times
         return step * max(2, int(share * USUAL_SIZE / step + 0.5))
 
-    def load(self, size: int, channels: int, weights: bool = True) -> Source:
+    def load(self, size: int, channels: int, weights: bool = True, usual: int = 0) -> Source:
         """Build the source for images in [0, 1]. The patch features still need `fit_patches`.
+
+        With the side of the ``usual`` object, it describes each object by itself.
 
         Raises:
             UsageError: if the weights cannot be read, or the network cannot take this size.
         """
         architecture = self.published.encoder
+        taken = channels_for(SourceName(architecture.name, architecture.stem, size, usual=usual), channels)
         if self.is_patches:
             network: nn.Module = PatchEncoder(channels, size)
         else:
             build = unset_encoder if weights else build_encoder
-            encoder = build(architecture, channels, size)
+            encoder = build(architecture, taken, size)
             architecture, network = encoder.settings, encoder.body
             if weights:
                 self._read_into(encoder)
-        source = Source(
-            SourceName(architecture.name, architecture.stem, size), network.requires_grad_(False), channels
-        )
+        name = SourceName(architecture.name, architecture.stem, size, usual=usual)
+        source = source_of(name, network.requires_grad_(False), channels)
         source.name = source.name._replace(layers=rule.layers_of(source.family))
-        statistics = [for_channels(values, channels) for values in (self.published.mean, self.published.std)]
+        statistics = [for_channels(values, taken) for values in (self.published.mean, self.published.std)]
         _normalise(source, *torch.tensor(statistics))
         return source.to(memory_format=torch.channels_last)
 
@@ -99,11 +102,15 @@ class FoundSource:
 
 
 def find_sources(
-    given: Sequence[SourceSettings], drop_registers: bool = False, only_one: bool = False
+    given: Sequence[SourceSettings],
+    drop_registers: bool = False,
+    only_one: bool = False,
+    is_small: bool = False,
 ) -> tuple[list[FoundSource], list[str]]:
     """Find the given sources, or else the default ones that can be had. No weights are downloaded.
 
-    With ``only_one``, only the first of the default ones that can be had is used.
+    With ``only_one``, only the first of the default ones that can be had is used. If it ``is_small``,
+    only the last is tried.
 
     Returns:
         The sources, the patch features last, and a line about default networks that are left out.
@@ -114,7 +121,7 @@ def find_sources(
     if given:
         return sorted((_find(one, drop_registers) for one in given), key=lambda one: one.is_patches), []
     found, missing = list[FoundSource](), {}
-    for name in (*DEFAULTS, PATCHES):
+    for name in (*list(DEFAULTS)[-is_small:], PATCHES):
         if only_one and found:
             break
         try:

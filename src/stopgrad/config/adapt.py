@@ -15,7 +15,9 @@ from stopgrad.errors import UsageError
 from stopgrad.networks.encoders import Encoder
 from stopgrad.stored.run import ADAPT
 
-Layers = Literal["objects", "shapes", "textures", "rings", "fields"]
+Layers = Literal["objects", "shapes", "textures", "own", "rings", "fields"]
+WITH_OUTLINES = ("own", "fields")
+"""The layers that need the outlines of objects."""
 Detail = Literal["low", "medium", "full"]
 
 
@@ -53,7 +55,11 @@ class AdaptSettings(StoredSettings):
     """auto: any labels choose and improve the head. rule: labels are used for the report alone."""
     layers: Layers | None = None
     """Which layers and places of the networks are read. null: a mixture of the first three. With
-    data.objects: fields if these are crowded, and else rings."""
+    data.objects: own, which describes each object by itself. With rings and fields, the vectors hold its
+    surroundings too."""
+    object_size: int | None = Field(None, ge=4, le=8192)
+    """With the layers own, the side in pixels of the usual object. Its rim is half as wide, and a point
+    stands for a disc of this size. null: the median of the objects."""
     published_share: float | None = Field(None, ge=0, le=1)
     """Share of the vectors' variance that is the frozen network's own vector. null: chosen for the images."""
     detail: Detail | None = None

@@ -178,7 +178,8 @@ class VectorCache:
         def without_vector(rows: Ints) -> Ints:
             return rows[(self.store.find(self._keys[rows]) < 0) & ~np.isin(rows, list(self.unreadable))]
 
-        if len(lacking := without_vector(rows)) and self._blocks is not None:
+        lacking = without_vector(rows)
+        if len(lacking) and self._blocks is not None and not self.loaded.sees_objects_alone:
             beside = np.flatnonzero(np.isin(self._blocks, self._blocks[lacking]))
             lacking = np.concatenate([lacking, without_vector(beside)])
         return lacking[np.sort(np.unique(lacking, return_index=True)[1])]

@@ -15,7 +15,7 @@ from stopgrad._utils import progress
 from stopgrad._utils.devices import send
 from stopgrad.data.decoding.decode import UnreadableImage
 from stopgrad.data.files.caches.file_checks import Ints
-from stopgrad.data.objects.blocks import blocks_of, grouped, read_block
+from stopgrad.data.objects.blocks import blocks_of, grouped
 from stopgrad.data.parts import FilePart
 from stopgrad.data.views import scaled
 from stopgrad.embedding.keys import content_key
@@ -23,7 +23,7 @@ from stopgrad.embedding.squares import Seen, Squares, loss_of
 from stopgrad.embedding.static_batches import StaticBatches, has_static_batches, static_size
 from stopgrad.embedding.vector_store import RECORD, Records
 from stopgrad.errors import ReadFailure
-from stopgrad.evaluation.blocks import for_blocks, of_block
+from stopgrad.evaluation.blocks import BATCH, for_blocks, of_block, read_for
 from stopgrad.evaluation.measures import Embedder
 from stopgrad.evaluation.vector_files import Floats, rows_at_once
 from stopgrad.networks.adapted import Adapted
@@ -108,25 +108,32 @@ class Rounds:
             yield [], pixels[:0]
 
     def _of_blocks(self, body: Adapted, squares: Squares) -> Iterator[tuple[list[Seen], Tensor]]:
-        """Do `_batched` for the objects of crowded fields."""
+        """Do `_batched` for an encoder that needs outlines."""
         asked = squares.part.take(torch.from_numpy(squares.rows))
         assert isinstance(asked, FilePart)
-        for group in grouped(blocks_of(asked)):
-            rows, new, vectors = squares.rows[group].tolist(), list[Seen](), torch.empty(0)
+        groups, waiting, held = grouped(blocks_of(asked)), list[Seen](), list[tuple[Tensor, Tensor]]()
+        for number, group in enumerate(groups, 1):
+            rows = squares.rows[group].tolist()
             try:
                 contents = [content_key(squares.part, row, squares.how) for row in rows]
-                pixels, masks = read_block(asked, group, body.sources.block_size)
+                pixels, masks = read_for(body, asked, group)
             except UnreadableImage as error:
                 self._unreadable |= dict.fromkeys(rows, str(error))
             else:
                 is_new = [not squares.has_vector(content) for content in contents]
                 for row, content, lacks in zip(rows, contents, is_new, strict=True):
                     seen = Seen(row, content, False, loss_of(squares.part, row))
-                    (new if lacks else self._recognised).append(seen)
-                progress.advance((len(rows) - len(new)) * self._embedder.shares.world)
-                if new:
-                    vectors = of_block(self._embedder.forward, body, pixels, masks[torch.tensor(is_new)])
-            yield new, vectors
+                    (waiting if lacks else self._recognised).append(seen)
+                progress.advance(is_new.count(False) * self._embedder.shares.world)
+                if (chosen := torch.tensor(is_new)).any():
+                    held.append((pixels[chosen] if body.sources.usual else pixels, masks[chosen]))
+            # the windows of several blocks share a batch
+            if held and (not body.sources.usual or 2 * len(waiting) >= BATCH or number == len(groups)):
+                pixels, masks = map(torch.cat, zip(*held, strict=True))
+                yield waiting, of_block(self._embedder.forward, body, pixels, masks)
+                waiting, held = [], []
+            else:
+                yield [], torch.empty(0)
 
     def _embed(self, pixels: Tensor) -> Tensor:
         """Return the vectors of a batch. Those of a static one stay on the device."""

@@ -17,6 +17,8 @@ import torch
 from stopgrad.data.decoding.decode import UnreadableImage
 from stopgrad.data.files.caches.file_checks import Ints
 from stopgrad.data.files.identity import image_content, image_stamp
+from stopgrad.data.objects.blocks import objects_of
+from stopgrad.data.objects.cutouts import neighbours_digest
 from stopgrad.data.sources import DataSettings, Part
 from stopgrad.networks._given import MODULE
 from stopgrad.runs.loading import Layer, LoadedRun
@@ -28,6 +30,8 @@ NO_KEY = 0
 """The key of a vector that `adapt` has kept. The first pass over all images then still checks its file."""
 NO_CONTENT = 0
 """The content key of an image without a stamp: its key comes from its content already."""
+_ALONE = b" each object alone"
+"""Ends the fingerprint of an encoder for which the other objects limit the rim of each."""
 
 
 def fingerprint(
@@ -46,7 +50,8 @@ def fingerprint(
     preparing = (decoding, embedder.size, embedder.resize, facts.mean, facts.std)
     options = (layer, _precision_name(loaded, precision), fast)
     name = repr((COMPUTATION, preparing, options))
-    return bytes.fromhex(loaded.remembered(name, partial(_with_network, loaded, preparing, options)))
+    digest = bytes.fromhex(loaded.remembered(name, partial(_with_network, loaded, preparing, options)))
+    return digest + _ALONE * loaded.sees_objects_alone
 
 
 def _with_network(loaded: LoadedRun, preparing: tuple[object, ...], options: tuple[object, ...]) -> str:
@@ -89,14 +94,19 @@ def keys_of(part: Part, how: bytes) -> Ints:
 def content_key(part: Part, i: int, how: bytes) -> int:
     """Return the content key of an image."""
     content = image_content(part, i)
-    return NO_CONTENT if content is None else _number(how + content)
+    return NO_CONTENT if content is None else _number(how + content + _neighbours(part, i, how))
 
 
 def _key(part: Part, how: bytes, i: int) -> int:
     try:
-        return _number(how + image_stamp(part, i))
+        return _number(how + image_stamp(part, i) + _neighbours(part, i, how))
     except UnreadableImage:  # it gets no vector
         return _number(os.urandom(16))
+
+
+def _neighbours(part: Part, i: int, how: bytes) -> bytes:
+    objects = objects_of(part) if how.endswith(_ALONE) else None
+    return b"" if objects is None else neighbours_digest(objects, part.row(i))
 
 
 def _number(described: bytes) -> int:

@@ -1,4 +1,4 @@
-"""Forward passes over the blocks of crowded fields. Each serves all of its objects that are asked for.
+"""Forward passes for the encoders that need outlines. Each serves all objects of a block that are asked for.
 
 Shapes: N objects, V versions of each, C channels, S side of a block, G side of a mask, D features.
 """
@@ -13,7 +13,9 @@ from torch import Tensor, nn
 from stopgrad._utils import progress
 from stopgrad.data.augment import Affine, HorizontalFlip, QuarterTurns, RandomResizedCrop
 from stopgrad.data.decoding.decode import UnreadableImage
+from stopgrad.data.files.caches.file_checks import Ints
 from stopgrad.data.objects.blocks import blocks_of, grouped, objects_of, read_block
+from stopgrad.data.objects.cutouts import read_cutouts
 from stopgrad.data.parts import FilePart
 from stopgrad.data.sources import Part
 from stopgrad.data.views import Views, scaled
@@ -22,12 +24,14 @@ from stopgrad.networks.adapted import Adapted, Joined
 from stopgrad.networks.encoders import Encoder
 from stopgrad.networks.regions import needs_outlines
 
+BATCH = 64
+"""Most windows of single objects in a pass."""
 View = tuple[Views, int, int]
 """Views, their seed and their number."""
 
 
 def for_blocks(network: nn.Module, part: Part) -> Adapted | None:
-    """Return the body of an encoder for crowded fields; `UsageError` if the part has no objects for it."""
+    """Return the body of an encoder that needs outlines; `UsageError` if the part has no objects for it."""
     if not isinstance(network, Encoder) or not network.takes_blocks:
         return None
     check_objects(part)
@@ -43,15 +47,30 @@ def check_objects(part: Part) -> None:
 def refuse_blocks(
     encoder: Encoder, asked: str, advice: str = "use the small network of stopgrad finetune"
 ) -> None:
-    """Raise `needs_outlines` for an encoder of crowded fields."""
+    """Raise `needs_outlines` for such an encoder."""
     if encoder.takes_blocks:
         raise needs_outlines(asked, advice)
 
 
+def read_for(network: Adapted | Joined, part: FilePart, images: Ints) -> tuple[Tensor, Tensor]:
+    """Return the pixels and the masks that a network needs for some objects of one block."""
+    sources = network.sources if isinstance(network, Adapted) else network
+    if sources.usual:
+        return read_cutouts(part, images, sources.usual, sources.block_size)
+    return read_block(part, images, sources.block_size)
+
+
 def of_block(forward: Forward, network: Adapted | Joined, pixels: Tensor, masks: Tensor) -> Tensor:
-    """Return the outputs (N, D) for what `read_block` has returned, or for a view of that."""
+    """Return the outputs (N, D) for what `read_for` has returned, or for a view of that."""
     pixels, masks = (scaled(one) if one.dtype == torch.uint8 else one for one in (pixels, masks[None]))
-    return forward(partial(network.of_objects, masks=masks[0].to(forward.device)), pixels)
+    if masks.ndim == 4:
+        return forward(partial(network.of_objects, masks=masks[0].to(forward.device)), pixels)
+
+    def of_both(both: Tensor) -> Tensor:  # so that windows and masks stay together in smaller batches
+        return network.of_objects(*both.tensor_split([pixels.shape[1]], 1))
+
+    batches = torch.cat([pixels, masks[0]], 1).tensor_split(-(-len(pixels) // BATCH))
+    return torch.cat([forward(of_both, some) for some in batches])
 
 
 def of_objects(
@@ -63,11 +82,11 @@ def of_objects(
     Objects whose block cannot be read are replaced, as in `FilePart.read`.
     """
     assert isinstance(part, FilePart)
-    asked, size = part.take(rows), (network.sources if isinstance(network, Adapted) else network).block_size
+    asked = part.take(rows)
     groups, made = grouped(blocks_of(asked)), []
     for group in groups:
         try:
-            block = read_block(asked, group, size)
+            block = read_for(network, asked, group)
             versions = (block if view is None else _viewed(*block, view) for view in views)
             made.append(torch.stack([of_block(forward, network, *one) for one in versions], 1))
         except UnreadableImage:
@@ -83,10 +102,15 @@ def _viewed(pixels: Tensor, masks: Tensor, view: View) -> tuple[Tensor, Tensor]:
     views, seed, number = view
     ops = [op for op in views.first if not isinstance(op, RandomResizedCrop | Affine)]
     turns = [op for op in ops if isinstance(op, QuarterTurns | HorizontalFlip)]
-    index = pixels.sum()[None] % 2**31  # the same, whichever objects are asked for
+    if are_cutouts := masks.ndim == 4:  # each has its own view, and room to grow
+        zooms = [op for op in views.first if isinstance(op, Affine) and op.zoom != Affine().zoom]
+        ops, turns, pixels = [*zooms, *ops], [*zooms, *turns], (255 * pixels).round().byte()
+    index = pixels.sum((1, 2, 3)) % 2**31  # the same, whichever objects are asked for
 
     def changed(images: Tensor, by: Sequence[object]) -> Tensor:
         own = views.but(first=tuple(by), second=(), size=images.shape[-1])
         return own.view(0, images, index, seed=seed, epoch=number)
 
+    if are_cutouts:
+        return changed(pixels, ops), changed(255 * (masks > 0).byte(), turns) * masks.amax((1, 2, 3), True)
     return changed(pixels, ops), changed(masks[None], turns)[0]

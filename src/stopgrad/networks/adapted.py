@@ -5,6 +5,8 @@ the vectors, and for each source its network, its image size and its layers. The
 network's own vector. ``2c4`` is the feature map at the second of four depths, of which the central half
 (``c``, or ``a`` for all) is averaged over 4 x 4 cells. ``2r3`` averages it in three `RINGS` around its
 middle. ``2m3`` averages it in and around each object of a block, see `stopgrad.networks.regions`.
+``2o2`` averages it in an object and its rim, whose usual side follows the size, as in ``@48/20``; see
+`stopgrad.networks.cutouts`.
 ``@224:16,16,16,16`` leaves out so many pixels of the encoder's image at the top, the bottom, the left and the
 right. An ``r`` after the layers takes the signed square roots of their features, in which a few strong ones
 dominate less. Stored runs depend on this meaning.
@@ -29,9 +31,10 @@ from stopgrad.networks.patches import PatchEncoder
 ADAPTED, OUTPUT, DEPTHS = "adapted/", "out", 4
 Family = Literal["transformer", "convolutional", "patches", "opaque"]
 """Kinds of networks, by their feature maps. An opaque network shows none, only its own vector."""
-_LAYER = r"(?:out|[1-4][ac][1-9]|[1-4]r3|[0-4]m3|0s1)"
+_LAYER = r"(?:out|[1-4][ac][1-9]|[1-4]r3|[0-4]m3|0s1|[1-4]o2|0o1)"
 _SOURCE = re.compile(
     r"(?P<network>\(.+\)|[^@~()]+)(?:~(?P<stem>imagenet|cifar-pooled|cifar))?@(?P<size>[1-9]\d*)"
+    r"(?:/(?P<usual>[1-9]\d*))?"
     rf"(?::(?P<margins>\d+(?:,\d+){{3}}))?\[(?P<layers>{_LAYER}(?:,{_LAYER})*)\](?P<roots>r)?"
 )
 RINGS = (0.15, 0.35, 0.8)
@@ -52,17 +55,20 @@ class SourceName(NamedTuple):
     layers: tuple[str, ...] = (OUTPUT,)
     margins: Margins = NO_MARGINS
     roots: bool = False
+    usual: int = 0
+    """The side of the usual object, if the source gets each object by itself."""
 
     @property
     def takes_blocks(self) -> bool:
-        """Whether the layers describe the objects of a block."""
-        return self.layers[0][1] in "ms"
+        """Whether the layers describe the objects of a block, together or each by itself."""
+        return self.layers[-1][1] in "mso" or bool(self.usual and self.layers == (OUTPUT,))
 
     def __str__(self) -> str:
         stem = "" if self.stem == "auto" else f"~{self.stem}"
         network = f"({self.network})" if re.search(r"[@(]", self.network) else self.network
         margins = f":{','.join(map(str, self.margins))}" if any(self.margins) else ""
-        return f"{network}{stem}@{self.size}{margins}[{','.join(self.layers)}]{'r' * self.roots}"
+        size = f"{self.size}/{self.usual}" if self.usual else self.size
+        return f"{network}{stem}@{size}{margins}[{','.join(self.layers)}]{'r' * self.roots}"
 
 
 def parse_name(name: str) -> tuple[int, list[SourceName]]:
@@ -91,6 +97,7 @@ def _source_name(match: re.Match[str]) -> SourceName:
         tuple(match["layers"].split(",")),
         tuple(map(int, match["margins"].split(","))) if match["margins"] else NO_MARGINS,
         bool(match["roots"]),
+        int(match["usual"] or 0),
     )
 
 
@@ -239,6 +246,11 @@ class Joined(nn.ModuleList):
         """The side at which the sources take blocks; 0 if they take none."""
         names = [source.name for source in cast(Iterable[Source], self)]
         return max(name.size * name.takes_blocks for name in names)
+
+    @property
+    def usual(self) -> int:
+        """The side of the usual object, if the sources get each by itself; else 0."""
+        return cast(Source, self[0]).name.usual
 
 
 class Adapted(nn.Module):

@@ -21,6 +21,7 @@ from stopgrad.networks import stages, tokens
 from stopgrad.networks._given import MODULE, copy_of, frozen_parts, required
 from stopgrad.networks.adapted import ADAPTED, Adapted, Source, SourceName, parse_name
 from stopgrad.networks.convnets import WIDTHS, Convnet
+from stopgrad.networks.cutouts import channels_for, source_of
 from stopgrad.networks.patches import PATCHES, PatchEncoder
 from stopgrad.networks.timm_names import TIMM_PREFIX, published_config, split_name, with_classes
 
@@ -147,7 +148,7 @@ class Encoder(nn.Module):
 
     @property
     def takes_blocks(self) -> bool:
-        """Whether it is an encoder for crowded fields, which needs the outlines of objects."""
+        """Whether it is an encoder that needs the outlines of objects."""
         return isinstance(self.body, Adapted) and bool(self.body.sources.block_size)
 
     @property
@@ -304,9 +305,9 @@ def patch_size(encoder: str) -> int | None:
 
 def _source(name: SourceName, channels: int) -> Source:
     if name.network == PATCHES:
-        return Source(name, PatchEncoder(channels, name.size), channels)
+        return source_of(name, PatchEncoder(channels, name.size), channels)
     settings = EncoderSettings().but(name=name.network, stem=name.stem)
-    return Source(name, build_encoder(settings, channels, name.size).body, channels)
+    return source_of(name, build_encoder(settings, channels_for(name, channels), name.size).body, channels)
 
 
 def timm_model(encoder: str, channels: int, image_size: int) -> nn.Module:

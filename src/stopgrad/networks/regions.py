@@ -58,7 +58,7 @@ def shapes(masks: Tensor) -> Tensor:
 
 
 def needs_outlines(asked: str, advice: str) -> UsageError:
-    """Return the error for an encoder of crowded fields that would get plain images.
+    """Return the error for an encoder that needs outlines, and would get plain images.
 
     The vector that it gives an object's window has little in common with that of the object.
     """

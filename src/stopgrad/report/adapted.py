@@ -14,6 +14,7 @@ LAYERS = {
     "objects": "objects (the last layers)",
     "shapes": "shapes (middle layers, by place)",
     "textures": "textures (all depths, averaged)",
+    "own": "own (each object by itself, with plain measurements)",
     "rings": "rings (layers averaged around the middle)",
     "fields": "fields (one pass for many objects, averaged in and around each)",
 }

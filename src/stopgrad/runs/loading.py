@@ -16,7 +16,7 @@ from stopgrad._utils.caller import state_kept
 from stopgrad._utils.files import write_text
 from stopgrad._utils.progress import warn
 from stopgrad._utils.shell import quote
-from stopgrad.config.adapt import AdaptSettings, stored_settings
+from stopgrad.config.adapt import WITH_OUTLINES, AdaptSettings, stored_settings
 from stopgrad.config.flags import Precision
 from stopgrad.config.machine import frozen_precision, resolve_device
 from stopgrad.config.runs import checkpoint_of
@@ -97,7 +97,12 @@ class LoadedRun:
     @property
     def takes_blocks(self) -> bool:
         """`Encoder.takes_blocks`, without building the encoder."""
-        return isinstance(self.settings, AdaptSettings) and self.settings.layers == "fields"
+        return isinstance(self.settings, AdaptSettings) and self.settings.layers in WITH_OUTLINES
+
+    @property
+    def sees_objects_alone(self) -> bool:
+        """Whether the encoder describes each object by itself."""
+        return isinstance(self.settings, AdaptSettings) and self.settings.layers == "own"
 
     @property
     def usual_precision(self) -> str:

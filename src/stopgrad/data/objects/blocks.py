@@ -98,6 +98,15 @@ def read_block(part: FilePart, images: Ints, size: int) -> tuple[Tensor, Tensor]
     objects, rows = objects_of(part), part.rows[images]
     assert objects is not None
     x, y, side = squares_of(objects, rows[:1])[0].tolist()
+    pixels = read_square(part, rows, x, y, side)
+    masks = np.stack(list(map(partial(_mask, objects, x, y, side), rows.tolist())))
+    return resize_square(pixels[None], size, Resize(interpolation="bilinear")), torch.from_numpy(masks)
+
+
+def read_square(part: FilePart, rows: Ints, x: int, y: int, side: int) -> Tensor:
+    """Return the pixels of a square around the objects ``rows`` of a part's store, uint8 (C, side, side)."""
+    objects = objects_of(part)
+    assert objects is not None
 
     def note(loss: RangeLoss) -> None:
         assert part.losses is not None
@@ -106,9 +115,7 @@ def read_block(part: FilePart, images: Ints, size: int) -> tuple[Tensor, Tensor]
 
     with denied_as_unreadable(objects):
         square = objects.square(int(objects.scene[rows[0]]), x, y, side)
-        pixels = torch.from_numpy(read_image(square, part.reading, on_loss=note if part.losses else None))
-    masks = np.stack(list(map(partial(_mask, objects, x, y, side), rows.tolist())))
-    return resize_square(pixels[None], size, Resize(interpolation="bilinear")), torch.from_numpy(masks)
+        return torch.from_numpy(read_image(square, part.reading, on_loss=note if part.losses else None))
 
 
 def _mask(objects: Objects, left: int, top: int, side: int, row: int) -> NDArray[np.uint8]:
