@@ -186,7 +186,7 @@ class Features:
         return _finite(features)
 
     def _of_objects(self, part: Part, rows: Tensor, views: Sequence[int], strength: Strength) -> Tensor:
-        """Do `of` for an encoder that needs outlines. The objects of a block share a view, so "both" means "strong"."""
+        """Do `of` for an encoder that needs outlines. A block has one view, so "both" means "strong"."""
         settings, began = self.settings, time.perf_counter()
         mild, strong = make_views(settings.window_size, settings.ignore, self.guessed, settings.data.spectral)
         if settings.layers == "own":  # the brightness or the sharpness of a stain may be all that counts
