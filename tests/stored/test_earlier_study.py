@@ -41,7 +41,9 @@ def test_the_labels_give_the_same_table_and_statement(then):
     assert (result.labels, result.unsure, result.sums) == (then["labels"], 2, then["sums"] or {})
     for figure in ("at_least", "audited", "stage", "goal"):
         assert result.this_table[figure] == then["this_table"][figure]
-    assert (result.this_table["audited"], result.accuracy["text"]) == (6, then["accuracy"]["text"])
+    assert result.this_table["audited"] == 6
+    for end in ("value", "low", "high"):
+        assert result.accuracy[end] == pytest.approx(then["accuracy"][end])
     if then["sums"] and not Path("masks").exists():
         assert [*map(len, result.comparisons["condition"]["samples"].values())] == [3, 3]
     assert Path("labels.csv").read_bytes() == labels
