@@ -13,6 +13,7 @@ from rasterio.crs import CRS
 
 from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying._geo_files import write_layers
+from stopgrad.jobs.classifying.result_files import result_files
 from stopgrad.migrations.settings import migrate_settings
 
 from .test_ground import NORTH_UP, UTM, geotiff, layer, letters, noise, notes, on_map, strip, text, tiles
@@ -135,7 +136,8 @@ def test_geojson_of_a_scene_with_a_world_file_is_in_degrees_or_says_that_it_is_n
     found = tiles(**settings)
     assert not known_from or letters(found) == "p-q-"
     columns = {"class": ["p"] * 4, "confidence": [1] * 4}
-    out, said = write_layers(Path("c.geojson"), found.images, columns, ["p"])
+    with result_files() as files:
+        out, said = write_layers(Path("c.geojson"), found.images, columns, ["p"], files)
     corner = json.loads(out.read_bytes())["features"][0]["geometry"]["coordinates"][0][0]
     degrees = np.ravel(warp.transform(UTM, "EPSG:4326", [5e5], [4e6]))
     np.testing.assert_allclose(corner, degrees if known_from else [5e5, 4e6], rtol=0, atol=1e-7)

@@ -14,6 +14,7 @@ from stopgrad.data.files import storage
 from stopgrad.data.files.receipts import Receipt
 from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying.map_folder import MapFolder
+from stopgrad.jobs.classifying.result_files import result_files
 from stopgrad.jobs.tables import check_result, write_result
 
 
@@ -48,6 +49,13 @@ def test_a_failure_leaves_the_users_file_and_no_link_to_it(monkeypatch):
     assert [(file.name, file.read_bytes()) for file in Path().iterdir()] == [("a.csv", b"mine")]
 
 
+def draw(table, picture):
+    with result_files() as files:
+        files.renew((maps := MapFolder(Path(table))).place, Path(table).stem, maps.suffixes)
+        files.write(maps.picture_of("1"), lambda path: path.write_bytes(picture))
+    return files.notes
+
+
 def test_the_receipts_of_release_0_4_still_count():
     Path("a.csv").write_bytes(b"old")
     Path(".a.csv.sha256").write_text(hashlib.sha256(b"old").hexdigest())
@@ -56,15 +64,15 @@ def test_the_receipts_of_release_0_4_still_count():
     for name, marked_as in {"1.svg": "a.csv/1.svg", "2.svg": "a.tif/2.svg", "3.svg": "b.csv/3.svg"}.items():
         mark = hashlib.sha256(f"{marked_as}<svg/>".encode()).hexdigest()
         (maps / name).write_bytes(f"<svg/><!-- stopgrad {mark} -->\n".encode())
-    (folder := MapFolder(Path("a.csv"))).replace([("1", "<new/>")])
+    notes = draw("a.csv", b"<new/>")
     assert sorted(file.name for file in maps.glob("[!.]*")) == ["1.svg", "3.svg"]
-    assert folder.notes == [f"{maps} has pictures that are not of this result: 3.svg"]
+    assert notes == [f"{maps} has files that are not of this result: 3.svg"]
 
 
 def test_pictures_that_were_renamed_with_their_table_are_the_users():
-    MapFolder(Path("a.csv")).replace([("1", "<old/>")])
+    draw("a.csv", b"<old/>")
     os.rename("a-maps", "b-maps")
-    MapFolder(Path("b.csv")).replace([("1", "<new/>")])
+    draw("b.csv", b"<new/>")
     assert Path("b-maps/1.svg.bak").read_bytes() == b"<old/>"
 
 

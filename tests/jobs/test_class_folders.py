@@ -77,11 +77,12 @@ def test_corrected_labels_move_the_images_and_leave_the_originals(originals, lin
     assert sort(link=link).folders == "sorted"
     assert files_in("sorted") == expected(originals)
     assert Path("sorted/dark/mon_0.png").is_symlink() == link
-    kept = os.lstat("sorted/dark/mon_0.png")
+    kept, untouched = os.lstat("sorted/dark/mon_0.png"), os.stat("sorted/light").st_ino
 
     sort(LABELS | {"tue/2.png": "../odd"}, link=link)
     assert files_in("sorted") == expected(originals, {"dark/tue_2.png": "_._odd/tue_2.png"})
-    assert os.lstat("sorted/dark/mon_0.png").st_ctime_ns == kept.st_ctime_ns
+    assert os.lstat("sorted/dark/mon_0.png").st_ino == kept.st_ino or link
+    assert os.stat("sorted/light").st_ino == untouched
     result = sort(link=not link)
     assert files_in("sorted") == expected(originals)
     assert sorted(one.name for one in Path("sorted").glob("[!.]*")) == ["dark", "light"]
@@ -119,28 +120,6 @@ def test_a_class_folder_that_became_a_link_is_not_entered(originals):
     sort(LABELS | {"tue/2.png": "light"})
     assert files_in("elsewhere") == before
     assert len(files_in("sorted/dark-2")) == 3
-
-
-@pytest.mark.parametrize("link", [False, True])
-def test_a_kill_between_listing_a_file_and_placing_it_leaves_nothing_stale(originals, link, monkeypatch):
-    sort(link=link)
-    others, placed = {name: f"not {label}" for name, label in LABELS.items()}, []
-
-    def killed(new, old):
-        if len(placed) == 3:
-            shutil.copytree("sorted", "at the kill", symlinks=True)
-            raise KeyboardInterrupt
-        placed.append(os.replace(new, old))
-
-    with monkeypatch.context() as patch:
-        patch.setattr(class_folders, "replace_file", killed)
-        with pytest.raises(KeyboardInterrupt):
-            sort(others, link=link)
-    with Path("at the kill", LIST).open("a", encoding="utf-8") as file:
-        file.write('["not dark/to')
-    sort(folders="at the kill")
-    assert files_in("at the kill") == expected(originals)
-    assert files_in("photos") == originals
 
 
 def test_folders_inside_the_images_do_not_become_input(originals):

@@ -17,6 +17,8 @@ from rasterio import features, warp
 import stopgrad as sg
 from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying._geo_files import check_layers, write_layers
+from stopgrad.jobs.classifying.map_folder import MapFolder
+from stopgrad.jobs.classifying.result_files import result_files
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inputs import Inputs
 
@@ -43,7 +45,11 @@ def painted(values):
 
 
 def write(name, columns=COLUMNS):
-    return write_layers(Path(name), tiles(300).images, columns, list(set(columns.get("class", ()))))[0]
+    with result_files() as files:
+        files.renew((maps := MapFolder(Path(name))).place, Path(name).stem, maps.suffixes)
+        return write_layers(
+            Path(name), tiles(300).images, columns, list(set(columns.get("class", ()))), files
+        )[0]
 
 
 @pytest.mark.parametrize("transform", [NORTH_UP, ROTATED, NORTH_UP @ NORTH_UP.scale(1, -1)])

@@ -231,7 +231,7 @@ def test_old_maps_go_and_the_users_files_stay(prepared_run, scenes):
         Path(f"few/{name}.tif").unlink()
     notes = sg.classify(prepared_run, "c.csv", "few", **options)["notes"]
     wanted = {"copy.svg", "b.tif.svg.bak", *(f"{name}.tif.svg" for name in "abce")}
-    wanted |= {f".{name}.tif.svg.sha256" for name in "abe"}
+    wanted |= {".stopgrad-results.json"}
     assert {file.name for file in maps.iterdir()} == wanted
     assert (maps / "b.tif.svg.bak").read_bytes() == edited != (maps / "b.tif.svg").read_bytes()
     assert any(note.endswith("c.tif.svg, copy.svg") for note in notes)

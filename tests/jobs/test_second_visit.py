@@ -1,6 +1,5 @@
 """The page on another day: with other images, a small folder, or an edited table."""
 
-import errno
 import shutil
 from datetime import date
 from pathlib import Path
@@ -11,7 +10,6 @@ import pytest
 from filelock import FileLock
 
 import stopgrad as sg
-from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying._outputs import OutputFiles
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling.labelling import Labelling
@@ -95,7 +93,7 @@ def test_a_button_that_is_pressed_during_a_write_is_not_lost(prepared_run, monke
     monkeypatch.setattr(Inputs, "from_python", True)  # no process is started
     (background := Background(work, Path("classes.csv"))).classify()
     with monkeypatch.context() as patch:
-        patch.setattr(OutputFiles, "write_onnx", lambda *_: background.classify(folders=True))
+        patch.setattr(OutputFiles, "_write_onnx", lambda *_: background.classify(folders=True))
         background._write_classes()
     while background._advance():
         pass
@@ -105,27 +103,8 @@ def test_a_button_that_is_pressed_during_a_write_is_not_lost(prepared_run, monke
     )
 
 
-def test_an_interrupted_set_of_results_is_marked_until_it_is_whole(prepared_run, monkeypatch):
-    def write():
-        sg.classify(prepared_run, "c.csv", labels=LABELS, counts="n.csv", report="r.html", folders="sorted")
-        return marks()
-
-    def marks():
-        return {path.as_posix() for path in Path().glob("**/*UNFINISHED.txt")}
-
-    def fill_the_disk(*_):
-        raise OSError(errno.ENOSPC, "No space left on device")
-
-    beside = {f"{name}.UNFINISHED.txt" for name in ("c.csv", "n.csv", "r.html", "sorted")}
-    for step, left in (
-        ("class_folders.ClassFolders._add", {"sorted/UNFINISHED.txt"}),
-        ("_outputs._write_table", beside),
-    ):
-        with monkeypatch.context() as patch, pytest.raises((OSError, UsageError), match="No space"):  # noqa: PT012
-            patch.setattr(f"stopgrad.jobs.classifying.{step}", fill_the_disk)
-            write()
-        assert marks() == left
-        assert write() == set()
+def test_copies_keep_their_time_and_the_report_begins_with_its_date(prepared_run):
+    sg.classify(prepared_run, labels=LABELS, report="r.html", folders="sorted")
     original = Path(sg.classify(prepared_run)["data"], "000.png")
     assert next(Path("sorted").glob("*/000.png")).stat().st_mtime_ns == original.stat().st_mtime_ns
     page = Path("r.html").read_text("utf-8")

@@ -124,9 +124,15 @@ def link_or_copy(original: Path, copy: Path) -> None:
         replace_file(link, copy)
 
 
-def remove_leftovers(folder: Path) -> None:
-    """Delete the temporary files and folders that a killed command has left below a folder."""
+def remove_leftovers(folder: Path, before: float = math.inf) -> None:
+    """Delete the temporary files and folders that a killed command has left below a folder.
+
+    Those that have changed since the time ``before`` stay, since another machine may be writing them.
+    """
     for path in list(folder.rglob(".*")):
+        with suppress(FileNotFoundError):
+            if max((status := path.lstat()).st_mtime, status.st_ctime) >= before:
+                continue
         writer = re.fullmatch(r"\..+\.(\d+)\.tmp(\.\w+)?", path.name)
         if re.fullmatch(r"\.(export|link)-[0-9a-f]{12}", path.name) or (
             writer and not _is_running(writer[1])

@@ -1,7 +1,6 @@
 """Write tables whose text stays text in a spreadsheet."""
 
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from stopgrad._utils.extras import require
@@ -9,7 +8,7 @@ from stopgrad._utils.paths import local_output
 from stopgrad.data.files.receipts import NOT_OURS, Receipt
 from stopgrad.data.files.storage import Place, check_writable
 from stopgrad.data.labels.tables.sheet import as_text, csv_text
-from stopgrad.errors import ReadFailure, UsageError
+from stopgrad.errors import UsageError
 
 
 def check_table(out: str | Path, suffixes: Sequence[str] = (".csv", ".parquet")) -> Path:
@@ -29,20 +28,9 @@ def check_result(path: Place, suffixes: Sequence[str] = (".csv", ".parquet"), fl
 
 
 def write_result(path: Place, columns: Mapping[str, Sequence[object]]) -> list[str]:
-    """Do `write_table` through `replace_result`."""
-    return replace_result(path, lambda temporary: write_table(temporary, columns))
-
-
-def replace_result(path: Place, write: Callable[[Path], None]) -> list[str]:
-    """Write a file. One that anything else has written or changed is kept; a note says where."""
-    kept = Receipt(path).replace(write)
+    """Write a table by itself. One that anything else has written or changed is kept; a note says where."""
+    kept = Receipt(path).replace(lambda temporary: write_table(temporary, columns))
     return [] if kept is None else [f"{path} {NOT_OURS}; it is kept as {kept}"]
-
-
-def remove_result(path: Place) -> None:
-    """Remove an outdated file of `replace_result`, unless anything else has changed it."""
-    with suppress(OSError, ReadFailure):
-        (receipt := Receipt(path)).remove(is_ours=receipt.origin() is not None)
 
 
 def write_table(path: Path, columns: Mapping[str, Sequence[object]]) -> None:

@@ -198,6 +198,7 @@ class LabelPage:
                 "needed": 0 if has_enough(labels) else max(BEFORE_RANDOM - sum(counts), 1),
                 "check": work.checker.figures(),
                 "outdated": self.background.is_outdated(),
+                "out": self.background.next_out.name,
                 "fault": None,
             }
         except UsageError as error:

@@ -22,6 +22,7 @@ from stopgrad.data.labels.in_memory.arrays import LabelsLike
 from stopgrad.errors import UsageError
 from stopgrad.jobs import earlier
 from stopgrad.jobs.classifying.classify import classify
+from stopgrad.jobs.classifying.result_files import result_files
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inference.cascade import LARGE
 from stopgrad.jobs.inputs import Data, Inputs
@@ -169,6 +170,11 @@ class Background:
         with suppress(OSError, UsageError):  # the folder may have moved, or the table may have a fault
             return self._written.files(self.work, self.out)
         return None
+
+    @property
+    def next_out(self) -> Path:
+        """The table that the next results would get."""
+        return self._written.out(self.work, self.out)
 
     def is_outdated(self) -> bool:
         """Whether the results would be different if they were written now."""
@@ -369,6 +375,8 @@ class Background:
         """Wait for other pages in this folder, which could choose the same free name, and then write."""
         with file_lock(self.out.with_name(f".{self.out.name}.lock"), seconds=PAUSE) as is_ours:
             if is_ours:
+                with result_files([self.out]):  # this completes an interrupted set, whose name is then known
+                    pass
                 self._write_to(out_for(self.work, self.out))
             else:
                 self._task, self._step = "Waiting for the table of another page", None

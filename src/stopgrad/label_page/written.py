@@ -7,10 +7,10 @@ from typing import Any, NamedTuple
 
 from stopgrad.jobs.classifying._own_tables import folders_beside
 from stopgrad.jobs.classifying._sets import Shown, file_of_set, project_digest, read_set, shares_digest
-from stopgrad.jobs.classifying._unfinished import mark_beside
 from stopgrad.jobs.classifying.map_folder import MapFolder
 from stopgrad.jobs.labelling.commands import beside, out_for
 from stopgrad.jobs.labelling.labelling import Labelling
+from stopgrad.migrations.outputs import unfinished_mark
 
 _KEYS = {"out": "out", "counts": "shares_table", "report": "report", "folders": "folders"}
 
@@ -22,6 +22,7 @@ class _Found(NamedTuple):
     shown: dict[str, Shown | None]
     places: list[Path]
     """Where a change could make a difference."""
+    out: Path
 
 
 class Written:
@@ -34,8 +35,12 @@ class Written:
 
     def files(self, work: Labelling, wanted: Path) -> dict[str, Any] | None:
         """Return the place of each result, the numbers of ``images`` and ``labels``, and any ``notes``."""
-        files, shown, _ = self._look(work, wanted)
+        files, shown, *_ = self._look(work, wanted)
         return files and {**files, "notes": self._notes[1] if self._notes[0] == shown else []}
+
+    def out(self, work: Labelling, wanted: Path) -> Path:
+        """Return the table that would be written now."""
+        return self._look(work, wanted).out
 
     def add_notes(self, work: Labelling, wanted: Path, notes: list[str]) -> None:
         """Keep the notes of the call that has just written the results."""
@@ -44,7 +49,7 @@ class Written:
 
     def is_outdated(self, work: Labelling, wanted: Path) -> bool:
         """Whether a result is missing, or the labels, the choices, the images or the run have changed."""
-        files, shown, _ = self._look(work, wanted)
+        files, shown, *_ = self._look(work, wanted)
         if files is None:
             return False
         record, listing = work.record, work.watch.listing
@@ -64,13 +69,13 @@ class Written:
             places = {"out": out, **beside(out, has_folders=False)}
             watched = [wanted, folders_beside(out).place, *places.values()]
             basis = work, wanted, _stamps(watched)
-            last = self._found = basis, _Found(*_read(places), watched)
+            last = self._found = basis, _Found(*_read(places), watched, out)
         return last[1]
 
 
 def _stamps(places: Iterable[Path]) -> dict[Path, int]:
     stamps = {}
-    for file in (one for place in places for one in (place, file_of_set(place), mark_beside(place))):
+    for file in (one for place in places for one in (place, file_of_set(place), unfinished_mark(place))):
         with suppress(OSError):
             stamps[file] = file.stat().st_mtime_ns
     return stamps
@@ -83,7 +88,7 @@ def _read(places: Mapping[str, Path]) -> tuple[dict[str, Any] | None, dict[str, 
     if (maps := MapFolder(places["out"]).place).is_dir():
         files["maps"] = str(maps)
     shown = {
-        flag: read_set(place)[0] if place.exists() and not mark_beside(place).exists() else None
+        flag: read_set(place)[0] if place.exists() and not unfinished_mark(place).exists() else None
         for flag, place in places.items()
     }
     sizes = {"images": table.images, "labels": table.labels} if (table := shown["out"]) else {}

@@ -23,20 +23,20 @@ class Receipt:
     """The receipt of a ``file`` on a disk or in a bucket."""
 
     def __init__(self, file: Place) -> None:
-        self.file, self._place = file, file.with_name(f".{file.name}.sha256")
+        self.file, self.place = file, file.with_name(f".{file.name}.sha256")
 
     def origin(self, copy: Path | None = None) -> bytes | None:
         """Return the origin; None unless the file, or this ``copy`` of it, is exactly as it was written."""
         file = copy or self.file
-        if not (self._place.is_file() and file.is_file()):
+        if not (self.place.is_file() and file.is_file()):
             return None
-        digest, _, origin = self._place.read_bytes().partition(b"\n")
+        digest, _, origin = self.place.read_bytes().partition(b"\n")
         return origin if digest == file_digest(file).hex().encode() else None
 
     def write(self, digest: bytes, origin: bytes) -> None:
         """Record that the file with this `file_digest` is ours."""
-        with whole_output(self._place) as temporary:
-            temporary.write_bytes(digest.hex().encode() + (origin and b"\n" + origin))
+        with whole_output(self.place) as temporary:
+            temporary.write_bytes(receipt_of(digest, origin))
 
     def replace(
         self, write: Callable[[Path], object], origin: bytes = b"", keep: Callable[[], bool] | None = None
@@ -52,7 +52,7 @@ class Receipt:
                 write(temporary)
                 digest = file_digest(temporary)
                 has_content = self.file.is_file() and stamp_of(self.file).size
-                if has_content and (keep or self._is_foreign_or_vectors)():
+                if has_content and (keep or self.is_foreign_or_vectors)():
                     kept = _back_up(self.file)
         except OSError:
             with suppress(OSError):  # through a link, an edit of the file would change its backup too
@@ -69,13 +69,19 @@ class Receipt:
             if is_ours:
                 self.file.unlink()
                 is_gone = True
-            if self._place.is_file():
-                self._place.unlink()
+            if self.place.is_file():
+                self.place.unlink()
         return is_gone
 
-    def _is_foreign_or_vectors(self) -> bool:
+    def is_foreign_or_vectors(self) -> bool:
+        """Whether the file must be kept when a table or a map takes its place."""
         origin = self.origin()
         return origin is None or origin.startswith(VECTORS)
+
+
+def receipt_of(digest: bytes, origin: bytes) -> bytes:
+    """Return the content of the receipt for a file with this `file_digest`."""
+    return digest.hex().encode() + (origin and b"\n" + origin)
 
 
 def _back_up(file: Place) -> str:

@@ -14,7 +14,7 @@ import numpy as np
 
 from stopgrad._utils.extras import require
 from stopgrad.classifiers.labels import Ints
-from stopgrad.data.files.storage import Place, resolved, whole_output
+from stopgrad.data.files.storage import Place, resolved
 from stopgrad.data.labels.shapes.class_rasters import CLASS_TAG
 from stopgrad.data.labels.shapes.vector_files import AS_WRITTEN, qupath_class
 from stopgrad.data.objects.store import Objects
@@ -25,7 +25,7 @@ from stopgrad.data.tiles.store import Tiles
 from stopgrad.data.usual_names import some
 from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying.map_folder import MapFolder
-from stopgrad.jobs.tables import remove_result, replace_result
+from stopgrad.jobs.classifying.result_files import ResultFiles
 from stopgrad.report.colours import colours_of
 
 GEOJSON = ".geojson"
@@ -72,6 +72,7 @@ def write_layers(
     part: Part,
     columns: Mapping[str, Sequence[Any]],
     classes: Sequence[str],
+    results: ResultFiles,
     order: Sequence[str] = (),
 ) -> tuple[Place, list[str]]:
     """Write a table with a row for each tile as a map. Return where it is, and notes.
@@ -92,16 +93,14 @@ def write_layers(
             "coordinates, which a GIS misreads as longitude and latitude; put a .prj file beside the scene, "
             "or write a .tif"
         )
-    written = {str(file) for file, _ in files}
-    for earlier in (out, *(folder / name for name in MapFolder(out).listed(out.suffix))):
-        if str(earlier) not in written:
-            remove_result(earlier)
+    if not in_one_file:
+        results.remove(out)
     for file, members in files:
         if is_geojson:
-            notes += replace_result(file, partial(_write_geojson, members, colours))
+            results.write(file, partial(_write_geojson, members, colours))
         else:
-            notes += replace_result(file, partial(_write_geotiff, members[0], colours))
-            _write_legend(file.with_name(f"{file.name}.aux.xml"), list(colours))
+            results.write(file, partial(_write_geotiff, members[0], colours))
+            results.sidecar(file.with_name(f"{file.name}.aux.xml"), _legend(list(colours)))
     return (
         (out, notes)
         if in_one_file
@@ -178,16 +177,15 @@ def _bands(
     return ["class", "confidence in %"], np.array([codes, percent], kind), nodata
 
 
-def _write_legend(file: Place, classes: Sequence[str]) -> None:
-    """Write the sidecar from which GDAL takes the names of values. It replaces outdated statistics too."""
+def _legend(classes: Sequence[str]) -> bytes:
+    """Return the sidecar from which GDAL takes the names of values. It replaces outdated statistics too."""
     root = ElementTree.Element("PAMDataset")
     names = ElementTree.SubElement(ElementTree.SubElement(root, "PAMRasterBand", band="1"), "CategoryNames")
     name_of = {code: name for name, code in codes_of(classes).items()}
     if name_of and 0 <= min(name_of) <= max(name_of) < _MOST_NAMED:
         for code in range(max(name_of) + 1):
             ElementTree.SubElement(names, "Category").text = name_of.get(code, "")
-    with whole_output(file) as temporary:
-        temporary.write_bytes(ElementTree.tostring(root, "utf-8"))
+    return bytes(ElementTree.tostring(root, "utf-8"))
 
 
 def _write_geojson(scenes: Sequence[_Scene], colours: Mapping[str, tuple[int, ...]], path: Path) -> None:

@@ -4,6 +4,7 @@ import hashlib
 import io
 from collections import defaultdict
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 
 import numpy as np
@@ -28,7 +29,7 @@ def field_jpeg(objects: Objects, row: int, reading: Reading, size: tuple[int, in
     box = 0, 0, *objects.sides[scene, ::-1].tolist()
     whole, _ = picture_of(paths_of(objects.files, scene), reading, box, size)  # damage was reported already
     whole.save(stream := io.BytesIO(), "JPEG", quality=85)
-    with whole_file(kept) as temporary:
+    with suppress(OSError), whole_file(kept) as temporary:  # the run may be read-only
         temporary.write_bytes(stream.getvalue())
     return stream.getvalue()
 

@@ -14,7 +14,8 @@ from stopgrad.data.objects.store import Objects
 from stopgrad.data.sources import Part
 from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying.class_maps import by_scene
-from stopgrad.jobs.tables import remove_result, replace_result, write_table
+from stopgrad.jobs.classifying.result_files import ResultFiles
+from stopgrad.jobs.tables import write_table
 
 Writer = Callable[[Path], None]
 
@@ -34,27 +35,24 @@ def check_objects(table: Place, objects: Objects) -> None:
 
 
 def write_objects(
-    table: Place, part: Part, columns: Mapping[str, Sequence[Any]], colours: Mapping[str, str]
+    table: Place,
+    part: Part,
+    columns: Mapping[str, Sequence[Any]],
+    colours: Mapping[str, str],
+    results: ResultFiles,
 ) -> list[str]:
-    """Write a file for each that has objects, and remove earlier ones. Return notes.
+    """Write a file for each that has objects. Return notes.
 
     Objects from a table need none, since the table of classes has their positions.
     """
-    folder, objects, notes, written = folder_for(table), part.store, [], set()
+    folder, objects, notes = folder_for(table), part.store, []
     if isinstance(objects, Objects) and colours and objects.sources.format is not tables:
         if isinstance(folder, Path):
-            folder.mkdir(parents=True, exist_ok=True)
-            (folder / NO_INPUT).touch()
+            results.sidecar(folder / NO_INPUT, b"")
         for name, write in _files(objects, part, columns, colours):
-            notes += replace_result(folder / name, write)
-            written.add(folder / name)
+            results.write(folder / name, write)
         kind = "as class images" if objects.sources.format is masks else "in the format of --objects"
         notes.append(f"the classes are also in {folder}, {kind}")
-    for earlier in (
-        sorted(folder.rglob("[!.]*")) if isinstance(folder, Path) and (folder / NO_INPUT).exists() else ()
-    ):
-        if earlier not in written and earlier.is_file():
-            remove_result(earlier)
     return notes
 
 

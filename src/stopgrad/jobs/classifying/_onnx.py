@@ -18,8 +18,8 @@ from stopgrad.evaluation.blocks import refuse_blocks
 from stopgrad.exports import export_encoder, sample_files
 from stopgrad.exports.examples import with_classifier
 from stopgrad.exports.models import traced_for_onnx
+from stopgrad.jobs.classifying.result_files import ResultFiles
 from stopgrad.jobs.images import EmbeddedImages
-from stopgrad.jobs.tables import replace_result
 
 CHECKED = 64
 """Number of vectors on which an export is checked."""
@@ -40,7 +40,7 @@ class _Head(nn.Module):
         return index, halved(confidence, unfamiliar, len(self.model.classes)), unfamiliar
 
 
-def export_onnx(model: Model, embedded: EmbeddedImages, path: Path) -> list[str]:
+def export_onnx(model: Model, embedded: EmbeddedImages, path: Path, results: ResultFiles) -> list[str]:
     """Write one file from pixels to the outputs of `Model`, and return what the user must know about it.
 
     It reads images as the embedded ones were read. Its metadata has ``classes``, ``input`` and an
@@ -78,7 +78,8 @@ def export_onnx(model: Model, embedded: EmbeddedImages, path: Path) -> list[str]
         temporary.write_bytes(whole.SerializeToString())
         runtime.InferenceSession(temporary, providers=["CPUExecutionProvider"])
 
-    return notes + replace_result(path, write)
+    results.write(path, write)
+    return notes
 
 
 def _traced(model: Model, vectors: Tensor) -> Any:

@@ -1,7 +1,5 @@
 """The files that `classify` writes. They are checked before any long work."""
 
-from collections.abc import Iterator
-from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -9,24 +7,24 @@ from pathlib import Path
 from stopgrad._utils.extras import require
 from stopgrad._utils.paths import local_output
 from stopgrad._utils.progress import phase
-from stopgrad.data.files.storage import Place, check_writable, place_of, resolved
+from stopgrad.data.files.storage import Place, check_writable, place_of, relative, resolved
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.objects.store import Objects
 from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying._classification import Classification
 from stopgrad.jobs.classifying._geo_files import check_layers, write_layers
-from stopgrad.jobs.classifying._object_files import check_objects, write_objects
+from stopgrad.jobs.classifying._object_files import check_objects, folder_for, write_objects
 from stopgrad.jobs.classifying._onnx import export_onnx
 from stopgrad.jobs.classifying._own_tables import CLASSES, OwnTables
 from stopgrad.jobs.classifying._report import report_of
 from stopgrad.jobs.classifying._sets import Shown, digest, mark_others, remember, shares_digest
-from stopgrad.jobs.classifying._unfinished import mark_beside, marked
 from stopgrad.jobs.classifying.class_folders import ClassFolders
 from stopgrad.jobs.classifying.class_maps import draw_scenes
 from stopgrad.jobs.classifying.map_folder import LAYERS, TABLES, MapFolder
+from stopgrad.jobs.classifying.result_files import ResultFiles, result_files
 from stopgrad.jobs.counts import count_columns, found_columns
 from stopgrad.jobs.images import ImageSource
-from stopgrad.jobs.tables import check_result, replace_result, write_result
+from stopgrad.jobs.tables import check_result, write_table
 from stopgrad.report.page import write_page
 
 PAGES = (".html", ".htm")
@@ -100,6 +98,11 @@ class OutputFiles:
             )
         if self.out is None:
             return
+        for own in (MapFolder(self.out).place, folder_for(self.out)):
+            if self.folders is not None and relative(self.folders.place, own) is not None:
+                raise UsageError(
+                    f"--folders {self.folders.place}: {own} belongs to --out; choose another folder"
+                )
         if self.out.suffix.lower() in LAYERS:
             check_layers(self.out, source.images.part)
         if source.settings.has_scenes:
@@ -107,39 +110,43 @@ class OutputFiles:
         if isinstance(objects := source.images.part.store, Objects):
             check_objects(self.out, objects)
 
-    @contextmanager
-    def as_a_set(self, result: Classification) -> Iterator[None]:
-        """Context in which the outputs are written. Earlier ones are marked until all are new."""
+    def write(self, result: Classification) -> dict[str, str | None]:
+        """Write all outputs, and put them in place together. Return their places, and that of the "maps"."""
         places = {"out": self.out, "counts": self.counts, "report": self.report}
         places["onnx"] = None if self.onnx is None else Path(self.onnx)
-        places["folders"] = None if self.folders is None else self.folders.place.resolve()
-        local = {flag: one for flag, one in places.items() if isinstance(one, Path)}
-        is_set = sum(map(bool, places.values())) > 1
-        # A single file is replaced whole. One that is missing needs no mark.
-        marks = (
-            mark_beside(one)
-            for one in local.values()
-            if (is_set and one.exists()) or mark_beside(one).exists()
-        )
-        if not local:
-            yield
-            return
-        with marked(list(marks)):
-            result.notes += mark_others(local, shown := _shown_by(result))
-            yield
-            remember(local, shown)
+        named = {flag: one for flag, one in places.items() if isinstance(one, Path)}
+        with result_files(named.values(), [self.folders.lock] if self.folders else []) as files:
+            if self.out is not None:
+                files.renew((maps := MapFolder(self.out)).place, self.out.stem, maps.suffixes)
+                files.renew(folder_for(self.out), self.out.stem)
+            written = {"folders": self._write_folders(result, files)}  # first, since they may hold the others
+            written |= self._write_tables(result, files)
+            written |= {"report": self._write_report(result, files), "onnx": self._write_onnx(result, files)}
+            if written["folders"] is not None:
+                named["folders"] = Path(written["folders"]).resolve()
+            if "class" not in result.table:
+                named.pop("counts", None)
+            if named:
+                result.notes += mark_others(named, shown := _shown_by(result), files)
+                remember(named, shown, files)
+        result.notes += files.notes
+        if self.out in files.kept and self.out.suffix.lower() in TABLES:
+            result.notes.append(
+                "corrections in that file count only in its column 'label', and only with --labels"
+            )
+        return written
 
-    def write_tables(self, result: Classification) -> tuple[str | None, str | None]:
+    def _write_tables(self, result: Classification, files: ResultFiles) -> dict[str, str | None]:
         """Write counts, table and maps. Return the place of the table, and the folder of the pictures."""
         if self.counts is not None:
-            _write_counts(result, self.counts)
+            _write_counts(result, self.counts, files)
         if self.out is None:
-            return None, None
-        written = _write_table(result, self.out)
-        result.notes += write_objects(self.out, result.embedded.part, result.table, result.colours)
-        return str(written), _draw_maps(result, MapFolder(self.out))
+            return {"out": None, "maps": None}
+        written = _write_table(result, self.out, files)
+        result.notes += write_objects(self.out, result.embedded.part, result.table, result.colours, files)
+        return {"out": str(written), "maps": _draw_maps(result, MapFolder(self.out), files)}
 
-    def write_folders(self, result: Classification) -> str | None:
+    def _write_folders(self, result: Classification, files: ResultFiles) -> str | None:
         """Sort the images into a folder for each class, and return the folder that has these."""
         if self.folders is None:
             return None
@@ -147,25 +154,25 @@ class OutputFiles:
             result.notes.append(f"{self.folders.place} was not written: measurements have no classes")
             return None
         result.notes += self.folders.write(
-            result.embedded.source, result.embedded.part, result.table["class"]
+            result.embedded.source, result.embedded.part, result.table["class"], files
         )
         return str(self.folders.place)
 
-    def write_report(self, result: Classification) -> str | None:
+    def _write_report(self, result: Classification, files: ResultFiles) -> str | None:
         """Write the report, and return its file."""
         if self.report is None:
             return None
         with phase("Writing the report", kept=False):
             page = report_of(result)
-        result.notes += replace_result(self.report, partial(write_page, page=page))
+        files.write(self.report, partial(write_page, page=page))
         return str(self.report)
 
-    def write_onnx(self, result: Classification) -> str | None:
+    def _write_onnx(self, result: Classification, files: ResultFiles) -> str | None:
         """Export the encoder with the model, and return the file."""
         if self.onnx is None:
             return None
         with phase("Exporting"):
-            result.notes += export_onnx(result.predictions.model, result.embedded, Path(self.onnx))
+            result.notes += export_onnx(result.predictions.model, result.embedded, Path(self.onnx), files)
         if result.is_lowered:
             result.notes.append("the ONNX file sees no shift, so it is more confident than the table")
         if not result.embedded.is_exact:
@@ -185,39 +192,36 @@ def _shown_by(result: Classification) -> Shown:
     )
 
 
-def _write_counts(result: Classification, place: Place) -> None:
+def _write_counts(result: Classification, place: Place, files: ResultFiles) -> None:
     if "class" in result.table:
         figures = result.predictions.figures
         columns = count_columns(figures["counts"], figures["shares"], result.table["class"], figures["sums"])
-        result.notes += write_result(place, columns | found_columns(columns, figures.get("found")))
+        files.write(
+            place, partial(write_table, columns=columns | found_columns(columns, figures.get("found")))
+        )
     else:
         result.notes.append(f"{place} was not written: measurements have no classes to count")
 
 
-def _write_table(result: Classification, out: Place) -> Place:
+def _write_table(result: Classification, out: Place, files: ResultFiles) -> Place:
     """Write the table or the map. Return its file, or a folder if each scene gets a file of its own."""
     if out.suffix.lower() in LAYERS:
+        classes, order = result.predictions.model.classes, result.metadata.order
         with phase("Writing the map", kept=False):
-            out, notes = write_layers(
-                out,
-                result.embedded.part,
-                result.table,
-                result.predictions.model.classes,
-                result.metadata.order,
-            )
-    else:
-        if notes := write_result(out, result.whole_table):
-            notes.append("corrections in that file count only in its column 'label', and only with --labels")
-        if isinstance(out, Path) and out.match(f"{CLASSES.stem}*{CLASSES.suffix}"):
-            OwnTables.of(result.embedded.source, result.labels_name).remember(out)
-    result.notes += notes
+            out, notes = write_layers(out, result.embedded.part, result.table, classes, files, order)
+        result.notes += notes
+        return out
+    origin = None
+    if isinstance(out, Path) and out.match(f"{CLASSES.stem}*{CLASSES.suffix}"):
+        origin = OwnTables.of(result.embedded.source, result.labels_name).origin_of
+    files.write(out, partial(write_table, columns=result.whole_table), origin)
     return out
 
 
-def _draw_maps(result: Classification, map_folder: MapFolder) -> str | None:
-    """Draw the classes of each scene, and return the folder of these pictures."""
-    column = result.predictions.columns["class" if result.colours else "value"]
-    pictures = draw_scenes(result.embedded, column, result.colours)
-    maps = map_folder.replace(pictures)
-    result.notes += map_folder.notes
-    return maps
+def _draw_maps(result: Classification, map_folder: MapFolder, files: ResultFiles) -> str | None:
+    """Draw the classes of each scene, and return the folder of these pictures; None without any."""
+    column, drawn = result.predictions.columns["class" if result.colours else "value"], None
+    for scene, picture in draw_scenes(result.embedded, column, result.colours):
+        files.write(map_folder.picture_of(scene), partial(Path.write_bytes, data=picture.encode()))
+        drawn = str(map_folder.place)
+    return drawn

@@ -50,11 +50,12 @@ class OwnTables:
         """Return those of a finished run."""
         return cls(source.loaded.folder.path, source.settings, source.own, source.images.part, labels)
 
-    def remember(self, table: Path) -> None:
-        """Give the receipt of a table that was just written its origin."""
+    def origin_of(self, table: Path) -> bytes:
+        """Return the origin for the receipt of a table that was just written; nothing if there is none."""
         with suppress(OSError, ReadFailure, UnreadableImage):
             _make_token(self._token)
-            Receipt(table).write(file_digest(table), self._origin(table))
+            return self._origin(table)
+        return b""
 
     def name_for(self, wanted: Path) -> Path:
         """Return the first of NAME, NAME-FOLDER, NAME-FOLDER-2, ... that is an own table, or else is free."""

@@ -13,12 +13,13 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from stopgrad._utils.files import write_text
 from stopgrad._utils.shell import quote
 from stopgrad.data.files.receipts import Receipt
 from stopgrad.data.labels.tracking.choices import Choices
 from stopgrad.jobs.classifying._own_tables import files_beside, folders_beside
+from stopgrad.jobs.classifying.result_files import ResultFiles
 from stopgrad.labels.record import Record
+from stopgrad.migrations.outputs import unfinished_mark
 from stopgrad.stored.formats import KEY, RESULTS
 
 MARK = "OUTDATED.txt"
@@ -84,7 +85,7 @@ def read_set(result: Path) -> tuple[Shown | None, Members]:
     return None, {}
 
 
-def mark_others(new: Members, shown: Shown) -> list[str]:
+def mark_others(new: Members, shown: Shown, files: ResultFiles) -> list[str]:
     """Mark the results that belong with some ``new`` ones and do not match them. Return a note on these."""
     flags = []
     for flag, place, then in _others(new, shown):
@@ -94,27 +95,30 @@ def mark_others(new: Members, shown: Shown) -> list[str]:
         )
         renewing = f"--{flag} {quote(_from_here(place))}"
         flags += [renewing] * is_old
+        is_marked = is_old or _mark(place).exists()
         if is_old:
-            write_text(_mark(place), _SAYS.format(place.name, f"--{flag} {quote(place.name)}"))
+            says = _SAYS.format(place.name, f"--{flag} {quote(place.name)}")
+            files.sidecar(_mark(place), says.encode(errors="backslashreplace"))
         elif compares_shares or flag not in _WITH_SHARES or (then and then.shares == shown.shares):
-            _mark(place).unlink(missing_ok=True)
+            files.remove(_mark(place), is_sidecar=True)
+            is_marked = False
         if flag == "report":
-            _show_in_report(place, _mark(place).exists())
+            _show_in_report(place, is_marked, files)
     return [f"older results are marked with {MARK}; to renew them, add {' '.join(flags)}"] * bool(flags)
 
 
-def remember(new: Members, shown: Shown) -> None:
-    """Record that some results were just written, and that their set goes on."""
+def remember(new: Members, shown: Shown, files: ResultFiles) -> None:
+    """Record with some new results what they show, and that their set goes on."""
     members = {flag: place for flag, place, _ in _others(new, shown)} | dict(new)
-    for result in filter(Path.exists, new.values()):
+    for result in new.values():
         paths = {}
         for flag, place in members.items():
             with suppress(ValueError):  # on Windows, they may be on different drives
                 paths[flag] = Path(os.path.relpath(_whole(place), _whole(result).parent)).as_posix()
-        write_text(
-            file_of_set(result), json.dumps(RESULTS.stamped({"shown": shown._asdict(), "members": paths}))
-        )
-        _mark(result).unlink(missing_ok=True)
+        content = RESULTS.stamped({"shown": shown._asdict(), "members": paths})
+        files.sidecar(file_of_set(result), json.dumps(content).encode())
+        for mark in (_mark(result), unfinished_mark(result)):
+            files.remove(mark, is_sidecar=True)
 
 
 def _others(new: Members, shown: Shown) -> Iterator[tuple[str, Path, Shown | None]]:
@@ -142,13 +146,13 @@ def _named_after(flag: str, result: Path) -> Iterator[tuple[str, Path]]:
             yield "folders", folders.place
 
 
-def _show_in_report(report: Path, is_old: bool) -> None:
+def _show_in_report(report: Path, is_old: bool, files: ResultFiles) -> None:
     """Put a line into a report of ours, or take it out. A report is often sent on without its folder."""
-    if (receipt := Receipt(report)).origin() is not None:
+    if Receipt(report).origin() is not None:
         now = report.read_bytes()
         page = now.replace(_HEADER + _BANNER, _HEADER, 1).replace(_HEADER, _HEADER + _BANNER * is_old, 1)
         if page != now:
-            receipt.replace(partial(Path.write_bytes, data=page))
+            files.write(report, partial(Path.write_bytes, data=page))
 
 
 def _mark(result: Path) -> Path:

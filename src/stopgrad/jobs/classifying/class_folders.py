@@ -1,7 +1,8 @@
 """Sort images into a folder for each class, as copies or as links.
 
-A hidden list in the target names each file with its content, and gets that line before the file appears. Only
-a file that still fits its line is ever removed, and only if it is a copy of one of the images being sorted.
+A hidden list in the target names each file with its content. Only a file that still fits its line is ever
+removed, and only if it is a copy of one of the images being sorted, or was cut from one of their scenes. The
+folder of a class is replaced as a whole if anything in it changes.
 """
 
 import hashlib
@@ -14,32 +15,37 @@ import re
 import shutil
 import unicodedata
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import IO, NamedTuple
 
 import numpy as np
 from PIL import Image
 
-from stopgrad._utils.files import json_lines, new_name, replace_file, write_text
-from stopgrad._utils.locks import file_lock
+from stopgrad._utils.files import json_lines, link_or_copy, new_name
 from stopgrad._utils.paths import DEVICE, FORBIDDEN, local_output
 from stopgrad._utils.progress import phase
 from stopgrad.data.decoding.decode import SUFFIXES, suffix_of
 from stopgrad.data.decoding.formats.raster import Raster, library
 from stopgrad.data.files.storage import check_writable, file_digest, in_bucket, open_file, relative, resolved
+from stopgrad.data.files.swap import STAGE, Ours, Swap, finish_all, version
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.finding.folder_files import NO_INPUT, SYSTEM
+from stopgrad.data.objects.store import Objects
 from stopgrad.data.parts import Part
+from stopgrad.data.tiles.scan import paths_of
+from stopgrad.data.tiles.store import Tiles
 from stopgrad.data.usual_names import some
 from stopgrad.errors import UsageError
-from stopgrad.jobs.classifying._unfinished import MARK, marked
+from stopgrad.jobs.classifying.result_files import ResultFiles
 from stopgrad.jobs.images import ImageSource
+from stopgrad.migrations.outputs import UNFINISHED, is_cut_from
 from stopgrad.stored.formats import CLASS_FOLDERS, KEY
 
-LIST, LOCK, UNFINISHED = ".stopgrad-files.jsonl", ".stopgrad-lock", ".stopgrad-unfinished"
+LIST, LOCK = ".stopgrad-files.jsonl", ".stopgrad-lock"
 LONGEST_CLASS, LONGEST_FILE = 60, 140
 """Bytes of a name, so that a path stays below the 260 characters of Windows."""
 _NOT_OF_A_USER = (".ds_store", "thumbs.db", "desktop.ini")
@@ -48,8 +54,8 @@ _NOT_OF_A_USER = (".ds_store", "thumbs.db", "desktop.ini")
 class _Listed(NamedTuple):
     """A line of the list. For a link, ``image`` is its target; for a copy it and ``content`` are hashes.
 
-    ``origin`` is a hash of the original's place, and ``call`` numbers the last call that sorted it. Lists of
-    version 1 have neither.
+    ``origin`` is a hash of the original's place, or of the scene that it was cut from. ``call`` numbers the
+    last call that sorted it. Lists of version 1 have neither.
     """
 
     file: str
@@ -97,6 +103,11 @@ class ClassFolders:
             probe.unlink()
         return folders
 
+    @property
+    def lock(self) -> Path:
+        """The file to lock from before `write` until the files are in place."""
+        return self.place / LOCK
+
     def was_written(self) -> bool:
         """Whether images have been sorted into the place before."""
         return (self.place / LIST).is_file()
@@ -120,85 +131,123 @@ class ClassFolders:
                 "bucket; leave it out to get copies"
             )
 
-    def write(self, source: ImageSource, part: Part, classes: Sequence[str]) -> list[str]:
+    def write(
+        self, source: ImageSource, part: Part, classes: Sequence[str], results: ResultFiles
+    ) -> list[str]:
         """Make the folders hold the images of ``part`` by their ``classes``, and return notes."""
         self.place.mkdir(parents=True, exist_ok=True)
-        with file_lock(self.place / LOCK):
-            (self.place / LIST).touch()
-            if any(relative(resolved(self.place), folder) is not None for folder in _folders_read(source)):
-                (self.place / NO_INPUT).touch()
-            try:
-                with marked([self.place / MARK]):
-                    return self._write(part, classes, folder_of(source.settings) or source.settings.name)
-            finally:
-                (self.place / UNFINISHED).unlink(missing_ok=True)
+        finish_all(self.place)
+        (self.place / LIST).touch()
+        if any(relative(resolved(self.place), folder) is not None for folder in _folders_read(source)):
+            (self.place / NO_INPUT).touch()
+        for left in (UNFINISHED, ".stopgrad-unfinished"):  # by a kill of an earlier release
+            results.remove(self.place / left, is_sidecar=True)
+        root = folder_of(source.settings) or source.settings.name
+        folder = _seen_from(self.place, str(root)) if isinstance(root, Path) else str(root)
+        return self._write(part, classes, folder, results)
 
-    def _write(self, part: Part, classes: Sequence[str], folder: object) -> list[str]:
-        if isinstance(folder, Path):
-            folder = _seen_from(self.place, str(folder))
-        originals, listed = list(_originals(part, str(folder))), self._read_list()
+    def _write(self, part: Part, classes: Sequence[str], folder: str, results: ResultFiles) -> list[str]:
+        listed = self._read_list()
         call = max((one.call for one in listed), default=0) + 1
         with phase("Comparing the class folders", kept=False):
-            ours = {one.file: one for one in listed if self._is_unchanged(one)}
+            scenes = _scenes(part)
+            originals = list(_originals(part, folder, scenes))
+            paths = {one.file: self.place / one.file for one in listed}
+            versions = {file: version(path) for file, path in paths.items() if os.path.lexists(path)}
+            ours = {one.file: one for one in listed if one.file in versions and self._is_unchanged(one)}
+            versions = {file: versions[file] for file in ours}
             kinds = {one.content is None for one in ours.values()}
             images = {link: [self._image(part, one, link) for one in originals] for link in kinds}
         replaceable = {file for file in ours if not (self.place / file).exists()}
         for link, present in images.items():
             of_kind = [one for one in ours.values() if (one.content is None) == link]
             replaceable |= _of_these(of_kind, originals, present)
+        if isinstance(part.store, Tiles):
+            replaceable |= self._cut_from(part.store, scenes, ours.values(), folder)
         staying = sorted(set(self._files()) - replaceable)
 
         names = folder_names(classes, self._no_folders())
         taken = set(map(_folded, staying))
         wanted = [_free(f"{names[classes[one.row]]}/{one.name}", taken) for one in originals]
         right = set(zip(wanted, images.get(self.link, ()), strict=False))
-        for file in replaceable:
-            if (file, ours[file].image) not in right:
-                (self.place / file).unlink()
-                del ours[file]
-        for emptied in {posixpath.dirname(one.file) for one in listed}:
-            with suppress(OSError):  # it is not empty
-                (self.place / emptied).rmdir()
+        leaving = {file for file in replaceable if (file, ours[file].image) not in right}
+        ours = {file: one for file, one in ours.items() if file not in leaving}
         for one, file in zip(originals, wanted, strict=True):
             if file in ours:
                 ours[file] = ours[file]._replace(origin=one.origin, call=call)
 
-        lines = [{KEY: CLASS_FOLDERS.version}, *ours.values()]
-        write_text(self.place / LIST, "".join(f"{json.dumps(line)}\n" for line in lines))
         missing = [(one, file) for one, file in zip(originals, wanted, strict=True) if file not in ours]
+        new = self._staged(results.swap, versions, leaving, [file for _, file in missing])
         with (
-            (self.place / LIST).open("a", encoding="utf-8", buffering=1) as log,
             phase("Sorting into folders", len(missing), kept=False) as going,
             part.read_ahead(one.row for one, _ in missing),
         ):
             for one, file in missing:
-                self._add(part, one, file, call, log)
+                name, _, own = file.partition("/")
+                ours[file] = _Listed(file, *self._add(part, one, new[name] / own), one.origin, call)
                 going.advance(1)
+        lines = [{KEY: CLASS_FOLDERS.version}, *ours.values()]
+        results.sidecar(self.place / LIST, "".join(f"{json.dumps(line)}\n" for line in lines).encode())
         return self._notes(names, [file for file in staying if file in ours], set(staying) - ours.keys())
 
-    def _add(self, part: Part, original: _Original, file: str, call: int, log: IO[str]) -> None:
-        """Write a file under another name, list it, and only then put it in its place."""
-        (new := self.place / UNFINISHED).unlink(missing_ok=True)  # it may be a link to an original
+    def _cut_from(
+        self, tiles: Tiles, scenes: Mapping[int, str], listed: Iterable[_Listed], folder: str
+    ) -> set[str]:
+        """Return the files that were cut from some ``scenes``, by whichever masks or size of tiles."""
+        origins, place_of = set(scenes.values()), partial(_origin, folder)
+        about = ((tiles.files.name(scene), paths_of(tiles.files, scene)[0]) for scene in scenes)
+        named = {_safe(name, LONGEST_FILE): (name, path) for name, path in about}
+        return {
+            one.file
+            for one in listed
+            if one.origin in origins or is_cut_from(self.place / one.file, one.origin, named, place_of)
+        }
+
+    def _staged(self, swap: Swap, ours: Ours, leaving: set[str], coming: Sequence[str]) -> dict[str, Path]:
+        """Return a new folder for each class that changes, with those of ``ours`` that stay in it."""
+        growing, by_class = set(map(posixpath.dirname, coming)), defaultdict[str, list[str]](list)
+        # where names have no case, a class that was renamed so keeps its folder
+        same = {_folded(name): name for name in growing if (self.place / name).is_dir()}
+        for file in ours:
+            other = same.get(_folded(name := posixpath.dirname(file)), name)
+            is_same = other != name and (self.place / other).samefile(self.place / name)
+            by_class[other if is_same else name].append(file)
+        new = {}
+        for name in sorted(growing | {name for name, own in by_class.items() if leaving.intersection(own)}):
+            old = {posixpath.basename(file): ours[file] for file in by_class[name]}
+            if (
+                not (staying := [file for file in by_class[name] if file not in leaving])
+                and name not in growing
+            ):
+                swap.remove(self.place / name, old)
+                continue
+            new[name] = swap.replace(self.place / name, old)
+            new[name].mkdir()
+            for path in map(self.place.joinpath, staying):
+                if path.is_symlink():
+                    (new[name] / path.name).symlink_to(os.readlink(path))
+                else:
+                    link_or_copy(path, new[name] / path.name)
+        return new
+
+    def _add(self, part: Part, original: _Original, new: Path) -> tuple[str, str | None]:
+        """Write a file, and return its `_Listed.image` and its content."""
         if self.link:
             new.symlink_to(image := self._image(part, original, link=True))
-            line = _Listed(file, image, None)
-        else:
-            source = _opened(part, original)
-            with new.open("xb") as stream:
-                if isinstance(source, Raster):
-                    _encode(values := _values(source), source, stream)
-                else:
-                    with source:
-                        shutil.copyfileobj(source, stream)
-            if original.path is not None and not in_bucket(original.path):
-                with suppress(OSError):  # not every disk lets a program set the time
-                    status = os.stat(original.path)
-                    os.utime(new, ns=(status.st_atime_ns, status.st_mtime_ns))
-            content = file_digest(new).hex()
-            line = _Listed(file, _hash(values) if isinstance(source, Raster) else content, content)
-        log.write(f"{json.dumps(line._replace(origin=original.origin, call=call))}\n")
-        (self.place / file).parent.mkdir(exist_ok=True)
-        replace_file(new, self.place / file)
+            return image, None
+        source = _opened(part, original)
+        with new.open("xb") as stream:
+            if isinstance(source, Raster):
+                _encode(values := _values(source), source, stream)
+            else:
+                with source:
+                    shutil.copyfileobj(source, stream)
+        if original.path is not None and not in_bucket(original.path):
+            with suppress(OSError):  # not every disk lets a program set the time
+                status = os.stat(original.path)
+                os.utime(new, ns=(status.st_atime_ns, status.st_mtime_ns))
+        content = file_digest(new).hex()
+        return _hash(values) if isinstance(source, Raster) else content, content
 
     def _image(self, part: Part, original: _Original, link: bool) -> str:
         """Return what `_Listed` has for an image."""
@@ -233,7 +282,7 @@ class ClassFolders:
     def _files(self) -> Iterator[str]:
         """Yield all that is in the folders of classes."""
         for folder in self.place.iterdir():
-            if folder.is_dir() and not folder.is_symlink():
+            if folder.is_dir() and not folder.is_symlink() and not folder.name.endswith(STAGE):
                 names = [name for name in os.listdir(folder) if name.lower() not in _NOT_OF_A_USER]
                 yield from (f"{folder.name}/{name}" for name in names)
 
@@ -329,12 +378,33 @@ def _folders_read(source: ImageSource) -> set[Path]:
     return {folder.resolve() for folder in found}
 
 
-def _originals(part: Part, folder: str) -> Iterator[_Original]:
+def _scenes(part: Part) -> dict[int, str]:
+    """Return the origin of each scene, if the images are tiles or objects: a hash of its name and content."""
+    if isinstance(tiles := part.store, Objects):
+        contents = {scene: tiles.identity(scene, by_content=True) for scene in tiles.scenes.grounds}
+    elif isinstance(tiles, Tiles):
+        contents = {
+            scene: b"".join(map(file_digest, paths_of(tiles.files, scene))) for scene in tiles.grounds
+        }
+    else:
+        return {}
+    named = ((scene, os.fsencode(tiles.files.name(scene)) + content) for scene, content in contents.items())
+    return {scene: hashlib.sha256(text).hexdigest()[:16] for scene, text in named}
+
+
+def _origin(folder: str, name: str) -> str:
+    place = posixpath.normpath(posixpath.join(folder.replace(os.sep, "/"), name))
+    return hashlib.sha256(os.fsencode(place)).hexdigest()[:16]
+
+
+def _originals(part: Part, folder: str, scenes: Mapping[int, str]) -> Iterator[_Original]:
     """Yield the files to write. A name begins with the subfolders of its image."""
     for row in range(len(part)):
         name, files = part.name(row), part.files(row)
-        place = posixpath.normpath(posixpath.join(folder.replace(os.sep, "/"), name))
-        origin = hashlib.sha256(os.fsencode(place)).hexdigest()[:16]
+        tiles = part.store
+        origin = (
+            scenes[int(tiles.scene[part.row(row)])] if isinstance(tiles, Tiles) else _origin(folder, name)
+        )
         for path in files:
             file = posixpath.basename(path) if in_bucket(path) else os.path.basename(path)
             flat = _safe(posixpath.join(posixpath.dirname(name), file), LONGEST_FILE)

@@ -9,6 +9,7 @@ import io
 import re
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
 from html import escape
 from pathlib import Path
 from typing import Any
@@ -120,7 +121,7 @@ def _overview(part: Part, tiles: Tiles, rows: Ints, folder: Path) -> bytes:
     for i, small in zip(visible, in_parallel(shrunk, visible, "Drawing a scene", part.workers), strict=True):
         whole.paste(small, tuple(shown[i][:2]))
     whole.save(stream := io.BytesIO(), "JPEG", quality=85)
-    with whole_file(kept) as temporary:
+    with suppress(OSError), whole_file(kept) as temporary:  # the run may be read-only
         temporary.write_bytes(stream.getvalue())
     return stream.getvalue()
 

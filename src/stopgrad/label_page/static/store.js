@@ -168,7 +168,7 @@ class Store extends EventTarget {
     const before = this.state;
     this.state = { ...before, ...state };
     this.table ??= state.table;
-    if (!this.summary || ["revision", "version", "fault", "classifying"].some((key) => before[key] !== this.state[key])) this.#summarise();
+    if (!this.summary || ["revision", "version", "fault", "classifying", "out"].some((key) => before[key] !== this.state[key])) this.#summarise();
   }
 
   /** The figures take longer, so the next images come first. At most one request is under way. */
