@@ -123,6 +123,7 @@ nav:
           - reference/own_code.md
           - reference/recipes.md
           - reference/migrating.md
+          - reference/probes.md
           - reference/verdicts.md
           - reference/monitor.md
           - reference/processes.md

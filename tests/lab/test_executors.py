@@ -39,7 +39,8 @@ def test_a_cluster_of_our_own_takes_no_step_that_asks_a_metadata_server(address,
     from ray._private.accelerators.tpu import TPUAcceleratorManager
     from ray._private.node import Node
 
-    def init(**_):
+    def init(**options):
+        assert not options or options.get("address") == (None if address else "local")
         node = Mock(_gcs_address=None, _gcs_client=None, all_processes={})
         node.get_log_file_names.return_value = node.get_log_file_handles.return_value = ("out", "err")
         node.start_api_server = lambda **options: Node.start_api_server(node, **options)

@@ -9,8 +9,11 @@ import signal
 import subprocess
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
+from threading import Event
+from xml.etree import ElementTree
 
 import pytest
 import torch
@@ -20,9 +23,11 @@ from scipy import stats
 import stopgrad as sg
 from stopgrad.config.resolve import resolve
 from stopgrad.errors import UsageError
-from stopgrad.lab.ledger import executors
+from stopgrad.lab.ledger import executors, runner
 from stopgrad.lab.ledger.schema import Result
-from stopgrad.lab.sweeps import tables
+from stopgrad.lab.ledger.store import TrialStore
+from stopgrad.lab.sweeps import printing, tables
+from stopgrad.lab.sweeps.grid import Grid
 from stopgrad.networks.convnets import WIDTHS
 from stopgrad.stored.run import Run, RunFolder
 
@@ -53,7 +58,7 @@ def made_up(ran, monkeypatch, tmp_path):
 
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(executors, "run_trial", result)
-    monkeypatch.setattr("stopgrad.lab.sweeps.job.write_figure", lambda *_: None)
+    monkeypatch.setattr("stopgrad.lab.sweeps.job._write_figure", lambda _, path: str(path))
     return ran
 
 
@@ -256,7 +261,7 @@ def test_failed_and_diverged_trials_flatter_no_mean(stopgrad, made_up):
 
 def test_names_stay_text(made_up):
     result = sg.sweep(method={"=a_b|<i>&%": "byol"}, seeds=1, quiet=True)
-    text = {kind: Path(path).read_text("utf-8") for kind, path in result.files.items() if kind != "figure"}
+    text = {kind: Path(path).read_text("utf-8") for kind, path in result.files.items() if "fig" not in kind}
     assert "\n'=a_b|<i>&%," in text["csv"]
     assert r"| =a_b\|\<i>\&% |" in text["markdown"]
     assert r"=a\_b\textbar{}\textless{}i\textgreater{}\&\% &" in text["latex"]
@@ -264,6 +269,66 @@ def test_names_stay_text(made_up):
     assert (
         tables.latex([["a"], ["[64]"]], 1).count("{[}64]") == 1
     )  # or the line before takes it as its option
+
+
+def test_rows_get_their_names_on_the_command_line(stopgrad, made_up, idea):
+    Path("lr=1").mkdir()
+    shutil.copy("idea.py", "lr=1")
+    shutil.copy("sweep_helper.py", "lr=1")
+    methods = ("Ours, k=5=lr=1/idea.py:method", "lr=1/idea.py:method", "τ=0.9=byol")
+    rows = stopgrad("sweep", "--method", *methods, "--seeds", 1, "--json").json["rows"]
+    assert [row["method"] for row in rows] == ["Ours, k=5", methods[1], "τ=0.9", "untrained"]
+
+
+def test_figures_show_names_as_they_were_typed(made_up, monkeypatch):
+    drawn, name = {}, '_a "b" <i> & $x^$'
+    monkeypatch.setattr(
+        "stopgrad.lab.sweeps.job._write_figure", lambda own, path: drawn.update({path.name: own})
+    )
+    sg.sweep(method={name: "byol"}, seeds=2, quiet=True)
+    assert drawn["figure.html"].layout["xaxis"]["ticktext"] == ['_a "b" &lt;i&gt; &amp; $x^$']
+    monkeypatch.setitem(printing.LOOK, "svg.fonttype", "none")
+    for suffix in ("svg", "pdf"):
+        printing.print_figure(drawn["figure.pdf"], Path(f"figure.{suffix}"))
+    assert [text.strip() for text in ElementTree.parse("figure.svg").getroot().itertext()].count(name) == 3
+    assert b"/Type3" not in Path("figure.pdf").read_bytes()
+
+
+def test_an_option_in_a_file_applies_to_the_methods_that_have_it(made_up):
+    Path("shared.yaml").write_text("predictor:\n  eps: 0.3\n", encoding="utf-8")
+    sg.sweep(method=["directpred", "byol"], seeds=1, config="shared.yaml", quiet=True)
+    assert [trial.arguments["predictor"].get("eps") for trial in made_up] == [0.3, None]
+
+
+def test_too_many_values_are_refused_before_they_are_compared():
+    with pytest.raises(UsageError, match="1,000,000 values"):
+        sg.sweep(method="byol", vary={"lr": range(10**6)})
+
+
+def test_two_commands_at_once_share_the_trials(made_up, monkeypatch):
+    """The first one is held in its first trial, until the second has run all others."""
+    began, others_ended, made = Event(), Event(), executors.run_trial
+
+    def held(trial):
+        if not began.is_set():
+            began.set()
+            assert others_ended.wait(60)
+        elif len(made_up) == 3:
+            others_ended.set()
+        return made(trial)
+
+    monkeypatch.setattr(executors, "run_trial", held)
+    jobs = Grid.of({"byol": "byol"}, {}, {}, 3).sweep.jobs()
+    stores = [TrialStore(Path("trials")) for _ in range(2)]
+    with ThreadPoolExecutor(1) as thread:
+        first = thread.submit(runner.run, jobs, stores[0])
+        assert began.wait(60)
+        ended = [runner.run(jobs, stores[1]), first.result()]
+    assert [(own.failed, own.counts()["ran"], own.counts()["reused"]) for own in ended] == [
+        ({}, 2, 1),
+        ({}, 1, 2),
+    ]
+    assert all(store.get(job.trial) for store in stores for job in jobs.values())
 
 
 def test_the_plan_trains_and_writes_nothing(stopgrad, made_up, monkeypatch):
@@ -293,6 +358,13 @@ def test_the_plan_trains_and_writes_nothing(stopgrad, made_up, monkeypatch):
         (("--set", "data.limit=20"), "--batch-size 16"),
         (("--seeds", 20_000), "at most 10,000"),
         (("--figure", "a.gif"), ".svg"),
+        (("--few-labels", "0"), "labels a class"),
+        (("--folds", 1), "from 2 to"),
+        (("--transfer", "nowhere"), "nowhere"),
+        (("--model", "missing.py:net"), "no such file"),
+        (("--method", "A=byol", "A=simsiam"), "'A' is empty or taken"),
+        (("--method", "untrained=byol"), "taken"),
+        (("--method", "byol", "supervised", "--set", "predictor.kind=mlp"), "in the method supervised"),
         (("--executor", "slurm"), "ray"),
         (("--out", "."), "has other files"),
     ],
@@ -352,6 +424,47 @@ def test_the_table_scores_what_the_method_trained_and_the_solved_layer_apart(mod
     assert (again["ran"], again.rows[0]["knn"]) == (0, None if is_lost else result.rows[0]["knn"])
     assert again.rows[0]["solved_knn"] == result.rows[0]["solved_knn"]
     assert any("only with the solved layer" in note for note in again["notes"]) == is_lost
+
+
+@pytest.mark.usefixtures("ran", "quick_probes")
+def test_an_own_encoder_gets_the_scores_of_probe_without_a_second_training(
+    photos, tmp_path, monkeypatch, ran
+):
+    def network(width=6):
+        return torch.nn.Sequential(
+            torch.nn.Conv2d(3, width, 3), torch.nn.AdaptiveAvgPool2d(1), torch.nn.Flatten()
+        )
+
+    monkeypatch.chdir(tmp_path)
+    shutil.copytree(photos, "other")
+    own = {"model": network, "seeds": 2, "epochs": 1, "view_size": 12, "folds": 0}
+    first = on(photos, **own)
+    starts = {RunFolder(Path(run)).start.read_bytes() for run in first.runs.values()}
+    assert (first.failed, len(starts), len(ran)) == ({}, 2, 2)
+    asked = {"few_labels": ["2", "50%"], "transfer": ["other"], "folds": 3}
+    result = on(photos, **own | asked)
+    assert (result.failed, result["ran"]) == ({}, 0)
+    probed = [sg.probe(run, model=network(), **asked) for run in result.runs.values()]
+    for row, encoder in zip(result.rows, ("run", "untrained"), strict=True):
+        for name in ("knn", "few_2", "few_50%", "folds_linear_probe"):
+            for column, sets in (
+                (name, probed),
+                (f"transfer_other_{name}", [p.transfer["other"] for p in probed]),
+            ):
+                found = [
+                    one.scores[encoder].get(f"{name}_balanced", one.scores[encoder][name]) for one in sets
+                ]
+                assert row[column]["mean"] == pytest.approx(sum(one["value"] for one in found) / 2)
+    assert "other: kNN over folds" in Path(result.files["latex"]).read_text("utf-8")
+    with open(result.files["curves"], encoding="utf-8") as file:
+        last = [float(row["validation_knn"]) for row in csv.DictReader(file) if row["epoch"] == "1"]
+    assert sum(last) / 2 == pytest.approx(result.rows[0]["validation_knn"]["mean"])
+    assert Path(result.files["curves_pdf"]).read_bytes().startswith(b"%PDF")
+    Path("other/a/0.bmp").unlink()
+    before = len(ran)
+    on(photos, **own | asked)
+    assert len(ran) - before == 4  # only the scores on that set
+    assert on(photos, **own | {"model": partial(network, 7), "seeds": 1})["ran"] == 1
 
 
 def weights_of(run):

@@ -68,6 +68,11 @@ def _notes(found: dict[str, Any]) -> list[str]:
         for row in found["ranking"]
         if "seen" in row
     ]
+    if solved := [row["path"] for row in found["ranking"] if "solved" in row]:
+        notes.append(
+            f"{', '.join(solved)} {'has' if len(solved) == 1 else 'have'} a solved last layer, which "
+            "adds quality whatever the method was. To compare methods, use `stopgrad sweep`."
+        )
     if any(row["score"] is None for row in found["ranking"]):
         notes.append(
             "The quality needs the vectors of two random views of each image. Save them as one array "

@@ -408,25 +408,24 @@ def _print_accuracies(row: "Row") -> None:
 
 
 def _print(rows: "list[Row]") -> None:
+    from stopgrad.lab.ledger.deciding import reason
+
     lines: list[tuple[str, ...]] = []
     for row in rows:
-        missing = f"{len(row.missing)} trials missing"
-        lines.append(
-            (
-                row.experiment.id,
-                row.where,
-                *((row.verdict.outcome, row.verdict.explained) if row.verdict else ("-", missing)),
-            )
+        said = (
+            (row.verdict.outcome, reason(row)) if row.verdict else ("-", f"{len(row.missing)} trials missing")
         )
+        lines.append((row.experiment.id, row.where, *said))
     console().print(table(("experiment", "scale", "verdict", "why"), lines))
     _print_outlook(rows)
 
 
 def _outlook(row: "Row") -> dict[str, str]:
-    """Return the sentences on what would decide a claim, and on its added seeds. Either may be empty."""
+    """Return sentences on what would decide a claim, its added seeds, and the ledger. Any may be empty."""
     from stopgrad.lab.ledger.deciding import about_added_seeds, to_decide
+    from stopgrad.lab.page.shipped import other_verdict
 
-    return {"to_decide": to_decide(row), "added_seeds": about_added_seeds(row)}
+    return {"to_decide": to_decide(row), "added_seeds": about_added_seeds(row), "ledger": other_verdict(row)}
 
 
 def _print_outlook(rows: "list[Row]") -> None:

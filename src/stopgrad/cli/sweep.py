@@ -6,9 +6,8 @@ from pathlib import Path
 from typing import Annotated, Any
 
 import typer
-from typer.core import TyperCommand
 
-from stopgrad.cli import _training, _trials
+from stopgrad.cli import _evaluation, _training, _trials
 from stopgrad.cli.options import Data, DataDir, Labels
 from stopgrad.cli.output import Json, Quiet, at_work, show
 from stopgrad.cli.paths import check_paths
@@ -18,19 +17,7 @@ from stopgrad.errors import UsageError
 app = typer.Typer()
 
 
-class SeveralMethods(TyperCommand):
-    """Reads ``--method a b`` as ``--method a --method b``."""
-
-    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
-        """Repeat the flag before each further name."""
-        words: list[str] = []
-        for word in args:
-            follows = words[-2:-1] == ["--method"] or (words and words[-1].startswith("--method="))
-            words += ["--method", word] if follows and not word.startswith("-") else [word]
-        return super().parse_args(ctx, words)
-
-
-@app.command(cls=SeveralMethods)
+@app.command(cls=_evaluation.Several)
 def sweep(
     data: Data = None,
     methods: Annotated[
@@ -38,7 +25,8 @@ def sweep(
         typer.Option(
             "--method",
             metavar="METHOD...",
-            help="Training method, from `stopgrad methods`. Or your own, as FILE.py:NAME. List several.",
+            help="Training method, from `stopgrad methods`. Or your own, as FILE.py:NAME. List several. "
+            "TITLE=METHOD names its row.",
         ),
     ] = None,
     vary: Annotated[
@@ -55,7 +43,10 @@ def sweep(
         list[str] | None,
         typer.Option("--set", metavar="PATH=VALUE", help="Change a setting. It applies to all trials."),
     ] = None,
-    model: Annotated[str | None, typer.Option(help="Architecture of the network. As for pretrain.")] = None,
+    model: Annotated[
+        str | None,
+        typer.Option(help="Architecture of the network. As for pretrain, or your own, as FILE.py:NAME."),
+    ] = None,
     weights: _training.Weights = None,
     epochs: _training.Epochs = None,
     batch_size: _training.BatchSize = None,
@@ -72,9 +63,12 @@ def sweep(
     data_dir: DataDir = None,
     download: _training.Download = None,
     device: _training.Device = None,
+    few_labels: _evaluation.FewLabels = None,
+    folds: _evaluation.Folds = None,
+    transfer: _evaluation.Transfer = None,
     figure: Annotated[
         Path | None,
-        typer.Option(metavar="FILE", help="Also write the figure to this .html, .png or .svg file."),
+        typer.Option(metavar="FILE", help="Also write the figure to this .html, .pdf, .png or .svg file."),
     ] = None,
     jobs: Annotated[
         int | None,
@@ -96,7 +90,7 @@ def sweep(
     The same command continues a stopped sweep, and a larger grid trains only what is new.
     Exit status 1 if a trial failed.
     """
-    changes = flags.settings_of(locals())
+    changes = flags.settings_of({**locals(), "model": None})
     check_paths(data=None if data_dir else data)
     with at_work(quiet, only="pretraining"), _with_advice(sets or []):
         from stopgrad.lab.sweeps.job import sweep as job
@@ -107,7 +101,7 @@ def sweep(
         result = job(
             method=methods, out=out, vary=_axes(vary or []), seeds=seeds, config=config, figure=figure,
             jobs=jobs, executor=executor, start_within=start_within, repeat_older=repeat_older, plan=plan,
-            quiet=quiet, **changes,
+            few_labels=few_labels, folds=folds, transfer=transfer, model=model, quiet=quiet, **changes,
         )  # fmt: skip
     if as_json:
         show(result, True, [])
@@ -143,8 +137,7 @@ def _axes(texts: list[str]) -> dict[str, list[Any]]:
 
 def _print(result: dict[str, Any]) -> None:
     for rows in result["shown"]:
-        widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-        print(*("  ".join(map(str.ljust, row, widths)).rstrip() for row in rows), "", sep="\n")
+        print(*_evaluation.aligned(rows), "", sep="\n")
     print(*result["notes"], "", sep="\n")
-    print(*(f"{kind:<10}{path}" for kind, path in result["files"].items()), sep="\n")
+    print(*(f"{kind:<12} {path}" for kind, path in result["files"].items()), sep="\n")
     _trials.print_end(result)

@@ -43,6 +43,32 @@ def interval_of_mean(values: Tensor, groups: Tensor | None = None) -> Interval:
     return Interval(value, value - half, value + half)
 
 
+def interval_of_accuracy(
+    hits: Tensor, groups: Tensor | None = None, labels: Tensor | None = None
+) -> Interval:
+    """Return the mean of hits (N,) in [0, 1] with its interval. With ``labels``, each class counts the same.
+
+    It is Wald's interval after two hits and two misses are added, spread over the classes, so that it is also
+    reliable for few images (Agresti and Coull 1998; Price and Bonett 2004). With ``groups``, the images count
+    as fewer, by how much their hits agree within a group. If no hit differs, each group counts as one.
+    """
+    members = hits.new_zeros(len(hits)).long() if labels is None else labels.unique(return_inverse=True)[1]
+    sizes, quantile = members.bincount().double(), 1.96
+    means, classes = members.bincount(hits.double()) / sizes, len(sizes)
+    value = float(means.mean())
+    if (independent := _independent(hits, groups)) < len(hits):
+        if independent <= 1:
+            return Interval(value, 0.0, 1.0)
+        deviations = (hits - means[members]) * len(hits) / (classes * sizes[members])
+        alone, together = standard_error(deviations), standard_error(deviations, groups)
+        sizes = sizes / max(1.0, (together / alone) ** 2 if alone else len(hits) / independent)
+        quantile = _student(independent)
+    shares = (means * sizes + 2 / classes) / (sizes + 4 / classes)
+    half = quantile * math.sqrt(float((shares * (1 - shares) / (sizes + 4 / classes)).sum())) / classes
+    low, high = float(shares.mean()) - half, float(shares.mean()) + half
+    return Interval(value, max(0.0, min(low, value)), min(1.0, max(high, value)))
+
+
 def gain(before: Tensor, after: Tensor, groups: Tensor | None = None) -> Interval:
     """Return how much more often ``after`` is right than ``before``, on the same N queries.
 

@@ -11,7 +11,7 @@ A principal axes.
 
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, nullcontext
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cache, cached_property
 from importlib import import_module
 
@@ -57,6 +57,7 @@ class ProbeResult:
             standardised features or, with ``standardise=False``, for the features as given.
         validation_accuracy: fraction in [0, 1] by which C was chosen.
         balanced: mean of the accuracies of the classes of the test part.
+        hits: whether each test image is classified correctly, bool (M,).
     """
 
     accuracy: float
@@ -64,6 +65,7 @@ class ProbeResult:
     c: float
     validation_accuracy: float
     balanced: float | None = None
+    hits: Tensor = field(default_factory=Tensor, compare=False, repr=False)
 
 
 @dataclass(frozen=True)
@@ -182,21 +184,40 @@ def linear_probe(
         hits, top5 = classifier.hits(test_part), classifier.score(test_part, top=5)
     # ||w / s||^2 / (2 C) = ||w||^2 / (2 C s^2): C in units of the features as given.
     c = strength if standardise else strength / float(standard[1]) ** 2
-    return ProbeResult(
-        float(hits.double().mean()), top5, c, validation_accuracy, balanced_accuracy(hits, test_part.labels)
-    )
+    balanced = balanced_accuracy(hits, test_part.labels)
+    return ProbeResult(float(hits.double().mean()), top5, c, validation_accuracy, balanced, hits)
 
 
-def few_labels(labels: Tensor | None, per_class: int, seed: int) -> Tensor:
+def untuned_hits(
+    train: Tensor, labels: Tensor, test: Tensor, truth: Tensor, unlabelled: Tensor,
+    device: torch.device | str = "cpu",
+) -> Tensor:  # fmt: skip
+    """Return the hits (M,) of a probe with C = 1, which needs no further labels to choose it.
+
+    The features are standardised by those of ``unlabelled`` (any, D), since a few would vary by chance.
+    """
+    part = _part(train, labels, "linear probe, training part")
+    if len(known := part.labels.unique()) < 2:
+        return truth == known
+    with limited_threads(1) if train.numel() * len(known) < ONE_THREAD_UP_TO else nullcontext():
+        return _Solver.of(part, device).fit(part, _moments(unlabelled, True), 1.0).hits(_Part(test, truth))
+
+
+def few_labels(labels: Tensor | None, per_class: int | float, seed: int) -> Tensor:
     """Indices (int64, ascending) of ``per_class`` random images of each class, or all of a smaller class.
 
+    A float is a share of each class, and gives at least one image.
+
     Raises:
-        UsageError: no labels, or ``per_class`` below 1.
+        UsageError: no labels, or ``per_class`` not above 0.
     """
-    if per_class < 1:
+    if per_class <= 0:
         raise UsageError(f"labels per class: {per_class} is below 1")
     known = check_labels(labels, 0 if labels is None else len(labels), "few labels").cpu().numpy()
-    chosen = [members[:per_class] for members in _shuffled_classes(known, seed)]
+    chosen = [
+        members[: max(1, round(per_class * len(members))) if isinstance(per_class, float) else per_class]
+        for members in _shuffled_classes(known, seed)
+    ]
     return torch.from_numpy(np.sort(np.concatenate(chosen))) if chosen else torch.empty(0, dtype=torch.int64)
 
 

@@ -3,10 +3,10 @@
 All choices are made on training and validation images. The test part is used only for the score.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any
 
 import torch
@@ -188,32 +188,38 @@ def probe_features(
     return figures_of(found, dataset, settings, embedder.device)[0]
 
 
-def probe_with_copies(
-    encoder: Encoder, embedder: Embedder, dataset: Dataset, settings: EvaluationSettings,
-    label_matrix: Tensor | None = None,
-) -> dict[str, Any]:  # fmt: skip
-    """Return the accuracies of `probe_features`, and `Probed.copies` as the entry ``copies``."""
-    found, pixels = probe_encoders([encoder], embedder, dataset, settings)
-    found = found and replace(found, label_matrix=label_matrix)
-    figures = figures_of([found], dataset, settings, embedder.device)[0]
-    return {**figures, "copies": pixels and pixels.copies(dataset, embedder.device)}
-
-
 def figures_of(
     encoders: Sequence[Probed | None], dataset: Dataset, settings: EvaluationSettings,
     device: torch.device | str,
 ) -> list[dict[str, float | None]]:  # fmt: skip
-    """Return the accuracies of all probes for each encoder; all None for an encoder without vectors.
+    """Return the accuracies of all probes for each encoder; all None for an encoder without vectors."""
+    fitted = fit_probes(encoders, dataset, settings, device)
+    return [figures_from(one, own, dataset) for one, own in zip(encoders, fitted, strict=True)]
+
+
+def figures_from(
+    probed: Probed | None, fitted: Mapping[str, ProbeResult], dataset: Dataset
+) -> dict[str, float | None]:
+    """Return the accuracies of one encoder, from its `fit_probes`."""
+    figures: dict[str, float | None] = {**dict.fromkeys(ACCURACIES), "knn": probed and probed.knn}
+    figures |= {name: own.accuracy for name, own in fitted.items()}
+    uneven = is_uneven(dataset)
+    if uneven and probed is not None and dataset.test.labels is not None:
+        figures["knn_balanced"] = balanced_accuracy(probed.hits, dataset.test.labels)
+    if linear := fitted.get("linear_probe"):
+        figures |= {TOP5: linear.top5} | ({"linear_probe_balanced": linear.balanced} if uneven else {})
+    return figures
+
+
+def fit_probes(
+    encoders: Sequence[Probed | None], dataset: Dataset, settings: EvaluationSettings,
+    device: torch.device | str,
+) -> list[dict[str, ProbeResult]]:  # fmt: skip
+    """Return the `LINEAR` probes that can be fitted for each encoder.
 
     This process fits them alone. On a CPU, it fits two at once, each with half of the threads.
     """
-    figures: list[dict[str, float | None]] = [
-        {**dict.fromkeys(ACCURACIES), "knn": None if one is None else one.knn} for one in encoders
-    ]
-    uneven = is_uneven(dataset)
-    for row, one in zip(figures, encoders, strict=True):
-        if uneven and one is not None and dataset.test.labels is not None:
-            row["knn_balanced"] = balanced_accuracy(one.hits, dataset.test.labels)
+    found: list[dict[str, ProbeResult]] = [{} for _ in encoders]
     jobs: dict[tuple[int, str], list[str]] = {}  # an encoder and a probe -> the figures that this fit gives
     for name in LINEAR:
         for i, one in enumerate(encoders):
@@ -229,12 +235,9 @@ def figures_of(
     with phase("Fitting linear probes", len(jobs)) as fitting, together as each:
         for (i, name), fitted in zip(jobs, each(fit, jobs), strict=True):
             if fitted is not None:
-                figures[i] |= dict.fromkeys(jobs[i, name], fitted.accuracy)
-                if name == "linear_probe":
-                    figures[i][TOP5] = fitted.top5
-                    figures[i] |= {"linear_probe_balanced": fitted.balanced} if uneven else {}
+                found[i] |= dict.fromkeys(jobs[i, name], fitted)
             fitting.advance()
-    return figures
+    return found
 
 
 @contextmanager

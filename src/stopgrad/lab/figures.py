@@ -13,7 +13,7 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from dataclasses import dataclass
 from functools import partial
-from html import escape
+from html import escape, unescape
 from pathlib import Path
 from threading import Thread
 from typing import Any
@@ -162,7 +162,7 @@ def write_figure(figure: sketch.Figure, path: Path) -> None:
 
 
 def _page(figure: sketch.Figure) -> str:
-    title = escape(re.sub("<[^>]*>", "", figure.layout.title.text))
+    title = escape(unescape(re.sub("<[^>]*>", "", figure.layout.title.text)))
     return frame(title, "", [f"<section>{panel('', figure, '', width=PAGE_WIDTH)}</section>"])
 
 

@@ -47,6 +47,7 @@ from stopgrad.evaluation.measures import materialise, view_quality
 from stopgrad.networks._given import MODULE, template_of, unused_model
 from stopgrad.postmortem.files import check_size, read_views
 from stopgrad.postmortem.measured import of_rows, of_vectors
+from stopgrad.runs.as_trained import is_solved
 from stopgrad.runs.images import run_data, with_changes
 from stopgrad.runs.loading import LoadedRun, load_run
 from stopgrad.runs.seen_labels import seen_images
@@ -72,6 +73,7 @@ class Compared:
         verdict: the verdict of the doctor; None if nothing was measured yet.
         groups: of the images (N,), if they have any.
         seen: how many of the images have shaped the encoder with their labels.
+        solved: whether its last layer was solved after the training.
     """
 
     path: Path
@@ -79,6 +81,7 @@ class Compared:
     verdict: str | None
     groups: Tensor | None = None
     seen: int = 0
+    solved: bool = False
 
     @property
     def order(self) -> tuple[bool, float]:
@@ -131,7 +134,7 @@ def compare(
         None if it cannot be judged), ``interval`` (95 %), ``verdict`` of the doctor, and ``tied`` (whether it
         may be as good as the first). ``images`` says on which images runs were compared. ``reliability`` says
         what it costs to choose by this score. If an encoder has seen labels of these images, its ``seen``
-        counts them.
+        counts them. ``solved`` marks one whose last layer was solved after the training.
 
     Raises:
         UsageError: if a path cannot be read, if the images of the runs are missing or differ, or if the files
@@ -197,6 +200,8 @@ def _row(one: Compared, first: Compared) -> dict[str, Any]:
     }  # fmt: skip
     if one.seen:
         row["seen"] = one.seen
+    if one.solved:
+        row["solved"] = True
     if one.quality is None:
         return row
     score = interval_of_mean(one.quality, one.groups)
@@ -313,7 +318,8 @@ def _of_runs(
             check_size(source.name, len(seen), encoder.width)
             quality = view_quality(encoder, embedder, seen, preset(VIEWS, embedder.size))
             labelled = seen_images(loaded, source, partition, seen)
-            found.append(Compared(path, quality, _verdict(path, loaded), seen.groups, int(labelled.sum())))
+            about = seen.groups, int(labelled.sum()), is_solved(loaded.folder, loaded.step)
+            found.append(Compared(path, quality, _verdict(path, loaded), *about))
             comparing.advance()
     about = {"data": str(folder_of(source) or source.name), "count": len(seen), "views": VIEWS}
     return found, about | {"skipped": list(map(asdict, dict.fromkeys(skipped)))}

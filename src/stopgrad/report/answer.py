@@ -288,7 +288,11 @@ def _trained(run: Run) -> str:
     if exported == "best" and run.best_epoch is not None:
         epoch = run.best_epoch["epoch"]
         return f"{_gained(run)} It was best after epoch {epoch}, so the weights of that epoch were exported."
-    return _gained(run)
+    if not run.is_solved:
+        return _gained(run)
+    is_alike = "untrained" in run.before[0] and _part(run.settings, "evaluation").get("calibrated")
+    also = ", and so was that of the untrained encoder" if is_alike else ", so any gain includes that layer"
+    return f"{_gained(run).rstrip()} The last layer was solved in closed form after the training{also}."
 
 
 def _adapted(run: Run) -> Iterator[str]:

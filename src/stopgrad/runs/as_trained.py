@@ -11,7 +11,7 @@ from stopgrad.evaluation.modes import last_linear
 from stopgrad.networks.convnets import WIDTHS
 from stopgrad.networks.encoders import Encoder, build_encoder
 from stopgrad.starting_weights import saved_start
-from stopgrad.stored.run import RunFolder
+from stopgrad.stored.run import Run, RunFolder
 
 
 def keep_trained_layer(encoder: Encoder, folder: RunFolder) -> None:
@@ -20,6 +20,12 @@ def keep_trained_layer(encoder: Encoder, folder: RunFolder) -> None:
         weights = {name: weight.detach().cpu().contiguous() for name, weight in _last(encoder).items()}
         with whole_file(folder.trained_layer) as temporary:
             temporary.write_bytes(save(weights))
+
+
+def is_solved(folder: RunFolder, step: int) -> bool:
+    """Whether the weights of a run at this step have a solved last layer."""
+    run = Run(folder.path)
+    return run.is_solved and step == run.epochs[-1]["step"]
 
 
 def as_trained(encoder: Encoder, folder: RunFolder) -> Encoder | None:

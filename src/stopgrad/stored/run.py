@@ -215,6 +215,13 @@ class Run:
         return self.settings.get("method") == ADAPT
 
     @property
+    def is_solved(self) -> bool:
+        """Whether the last layer of the exported encoder was solved after the training."""
+        is_asked, summary = self.settings.get("encoder", {}).get("last_layer") == "solved", self.summary
+        has_failed = summary.get("verdict") in COLLAPSES or summary.get("diverged_at_step") is not None
+        return is_asked and summary.get("exported") == "trained" and not has_failed
+
+    @property
     def is_finetuned(self) -> bool:
         """Whether `stopgrad finetune` has trained the run's encoder, or is training it."""
         return self.settings.get("self_training") is not None

@@ -115,9 +115,21 @@ def _arms_of(checks: Iterable[Check]) -> tuple[str, ...]:
     return tuple(dict.fromkeys(arm for check in checks for arm in check.trained))
 
 
+def _is_open(row: Row) -> bool:
+    return (
+        row.experiment.scale == "photographs" and row.verdict is not None and row.verdict.outcome == UNDECIDED
+    )
+
+
+def reason(row: Row) -> str:
+    """Return why a row has its verdict, and what could change that, unless `to_decide` computes it."""
+    assert row.verdict is not None
+    return row.verdict.why if _is_open(row) else row.verdict.explained
+
+
 def to_decide(row: Row) -> str:
     """Say in one sentence what would decide a claim that is undecided on photographs; otherwise nothing."""
-    if row.experiment.scale != "photographs" or row.verdict is None or row.verdict.outcome != UNDECIDED:
+    if not _is_open(row):
         return ""
     seeds = more_seeds(row)
     if seeds and seeds.chance >= POWER:

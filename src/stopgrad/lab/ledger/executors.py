@@ -176,7 +176,9 @@ class Ray:
         self._ray = require("ray", "ray")
         self._mine = not self._ray.is_initialized()
         if self._mine:
-            size = {} if "RAY_ADDRESS" in os.environ else {"num_cpus": count, "include_dashboard": False}
+            # without an address, Ray would join any cluster that `ray start` has left on this machine
+            new = {"address": "local", "num_cpus": count, "include_dashboard": False}
+            size = {} if os.environ.get("RAY_ADDRESS") else new
             with _without_metadata_requests():
                 self._ray.init(**size, runtime_env={"env_vars": _ENVIRONMENT}, log_to_driver=False)
         self._attempt = self._ray.remote(num_cpus=1, max_retries=0)(attempt)

@@ -4,13 +4,50 @@ import pickle
 import sys
 from collections.abc import Iterable
 from contextlib import ExitStack
+from typing import Any, ClassVar
 
 import cloudpickle
+from pydantic import ValidationError
+from torch import nn
 
-from stopgrad._utils.own import Own
+from stopgrad._utils.caller import generators_kept, seed_generators
+from stopgrad._utils.own import Own, imported, is_code
 from stopgrad._utils.own_files import is_users_file
 from stopgrad._utils.source_hash import imported_later
+from stopgrad.config.messages import describe
 from stopgrad.errors import UsageError, first_line
+from stopgrad.networks._given import template_of
+
+
+class OwnEncoder(Own):
+    """The user's network: a module, or a class or function that builds one without arguments."""
+
+    role: ClassVar[str] = "model"
+    positional: ClassVar[int] = 1
+
+    @classmethod
+    def given(cls, model: Any) -> "OwnEncoder":
+        """Return the encoder for such an object, or for its FILE.py:NAME; `UsageError` for anything else."""
+        code = imported(model, "--model") if isinstance(model, str) else model
+        if not is_code(code):
+            raise UsageError("model: needs a name, a torch.nn.Module, or a function that builds one")
+        try:
+            return cls.model_validate(cls.of(code))
+        except ValidationError as error:
+            raise UsageError(f"model: {describe(error, cls)}") from None
+
+    def built(self, seed: int) -> nn.Module:
+        """Return the network of a trial. Any weights that are drawn now depend on its seed."""
+        with generators_kept():
+            seed_generators(seed)
+            made = self.made()
+            with self.blamed():
+                made = made if isinstance(made, nn.Module) else made()
+        if not isinstance(made, nn.Module):
+            raise UsageError(f"model: {self.code} must return a torch.nn.Module, got {type(made).__name__}")
+        template = template_of(made)
+        assert template is not None
+        return template
 
 
 def packed(parts: Iterable[Own]) -> bytes | None:
@@ -37,9 +74,13 @@ def packed(parts: Iterable[Own]) -> bytes | None:
             raise UsageError(f"{names}: cannot be sent to another process: {first_line(error)}") from None
 
 
-def announce(code: bytes | None) -> None:
-    """Let the settings of this process find `packed` parts. These come from the caller, never from a file."""
+def announce(code: bytes | None) -> OwnEncoder | None:
+    """Let the settings of this process find `packed` parts, and return any encoder among them.
+
+    They come from the caller, never from a file.
+    """
     parts, modules = pickle.loads(code) if code else ((), {})
     sys.modules.update(modules)
     for part in parts:
         part.announced()
+    return next((part for part in parts if isinstance(part, OwnEncoder)), None)

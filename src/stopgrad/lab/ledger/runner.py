@@ -4,6 +4,7 @@ import math
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, wait
+from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from typing import Any
@@ -27,6 +28,8 @@ CONTROL_MINUTES = 0.15
 """Expected minutes to probe one untrained encoder, on one core."""
 PREDICTION_MINUTES = 0.02
 """Expected minutes to compute the theory's prediction of one training, on one core."""
+PATIENCE = 10.0
+"""Seconds after which a command that waits for the trial of another looks at the rest again."""
 SMALL_ENCODERS = ("convnet-", "resnet-", "resnet18")
 SMALL_STEP = 2 * 512 * 64**2
 """A training is small if its encoder's name begins with one of these, and a step has no more pixels."""
@@ -221,6 +224,7 @@ def run(
 
     A trial that raises is not stored, and its error is printed on stderr at once; the others go on. After an
     interrupt, finished trials stay stored, and those with a kept run continue from their last checkpoint.
+    Commands with one store share such trials: the first that reaches one runs it.
 
     Args:
         jobs: trials by identity, in the order in which they start (see `plan`).
@@ -242,9 +246,10 @@ def run(
     seconds = {i: max(1, round(60 * job.minutes)) for i, job in jobs.items() if i not in done.reused}
     if not seconds or time.monotonic() > deadline:
         return done
-    waiting, running = list(seconds), dict[Future[Attempt], tuple[str, Trial]]()
+    waiting, running = list(seconds), dict[Future[Attempt], tuple[str, Trial, ExitStack]]()
     with (
         phase(title, sum(seconds.values())) as progress,
+        ExitStack() as locks,
         start_workers(min(at_once, len(waiting))) as workers,
     ):
         progress.show(f"0 of {len(seconds)} trials")
@@ -254,19 +259,34 @@ def run(
             if time.monotonic() > deadline:
                 waiting.clear()
             # only as many as there are workers: an interrupt leaves no queued trials to wait for
-            while waiting and len(running) < at_once:
-                identity = waiting.pop(0)
-                trial = jobs[identity].trial
-                if jobs[identity].kept:
-                    trial = replace(trial, folder=store.begin(trial))
-                running[workers.submit(trial)] = identity, trial
+            for identity in list(waiting):
+                if len(running) == at_once:
+                    break
+                job, lock = jobs[identity], ExitStack()
+                if job.kept and not lock.enter_context(store.lock(job.trial)):
+                    lock.close()
+                    continue  # another command is running it
+                locks.push(lock)
+                waiting.remove(identity)
+                if job.kept and store.has_arrived(job.trial):
+                    lock.close()
+                    done.reused.add(identity)
+                    progress.advance(seconds[identity])
+                    continue
+                trial = replace(job.trial, folder=store.begin(job.trial)) if job.kept else job.trial
+                running[workers.submit(trial)] = identity, trial, lock
+            if waiting and not running:
+                progress.show(f"waiting for another command, which runs {jobs[waiting[0]].name}")
+                with store.lock(jobs[waiting[0]].trial, PATIENCE):
+                    continue
             for ended in wait(running, return_when=FIRST_COMPLETED).done:
-                identity, trial = running.pop(ended)
+                identity, trial, lock = running.pop(ended)
                 tried = wait_for(ended)
                 if tried.result is not None:
                     store.put(trial, tried.result, tried.seconds, tried.peak_gib, tried.hardware)
                 else:
                     note(f"failed  {jobs[identity].name}: {tried.error}")
+                lock.close()
                 done.attempts[identity] = tried
                 progress.advance(seconds[identity])
                 failed = f", {len(done.failed)} failed" if done.failed else ""

@@ -2,15 +2,19 @@
 
 A run may solve its last layer after the last step, and then measures only that encoder. A table that compares
 methods needs the one before. A trial of its own scores it from the kept run, so no training is repeated.
+Such trials also add few labels, folds and further sets.
 """
 
 import hashlib
-from collections.abc import Mapping
-from dataclasses import replace
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any, Literal
+from typing import Any, Literal, NamedTuple
+
+from torch import nn
 
 from stopgrad.config.resolve import resolve
+from stopgrad.evaluation.review import Asked
 from stopgrad.lab.ledger.runner import Job
 from stopgrad.lab.ledger.schema import Result, Trial, canonical
 from stopgrad.lab.ledger.store import Record, TrialStore
@@ -20,6 +24,8 @@ UNTRAINED, START = BASELINES = "untrained", "start"
 """The lines of a table that show the encoder before training, with random and with pretrained weights."""
 SOLVED = "solved."
 """Prefix of the numbers of an encoder whose last layer is solved."""
+TRANSFER = "transfer."
+"""Prefix of the numbers on a further set. Its name and a dot follow."""
 BEFORE_TRAINING = ("data", "encoder", "evaluation", "view_size", "views", "view_scale")
 """The settings on which the measures of an untrained encoder depend."""
 OF_ENCODER = (
@@ -43,49 +49,93 @@ def before_training(spec: Mapping[str, Any]) -> str:
     return canonical([spec.get("images"), seen | {"evaluation": {**seen["evaluation"], "every": None}}])
 
 
-def jobs_of(job: Job, record: Record, store: TrialStore) -> dict[str, Job]:
-    """Return the jobs that a finished training needs for a table, by the prefix of their numbers."""
-    run, own = store.run_of(record), settings_of(job.trial)
-    if run is None or not RunFolder(run).summary.is_file() or own["encoder"]["last_layer"] != "solved":
-        return {}
+class Further(NamedTuple):
+    """A further labelled set: its data settings, and a text that changes with its images and labels."""
 
-    def scoring(encoder: str, of: str) -> Job:
-        settings = job.trial.arguments.get("changes", job.trial.arguments)
-        arguments = {"run": str(run.absolute()), "settings": settings, "encoder": encoder}
-        trial = Trial("exact", arguments, score, files={"run": of, "settings": of}, code=job.trial.code)
-        return Job(trial, f"{job.name}, scores of the {encoder} encoder", MINUTES)
-
-    jobs = {} if record.result.numbers.get("diverged") else {"": scoring("trained", record.name)}
-    if f"{UNTRAINED}.quality" in record.result.numbers and own["evaluation"]["calibrated"]:
-        shared = f"{own['seed']} {before_training(record.spec)}"  # all methods of a seed start alike
-        jobs[f"{UNTRAINED}."] = scoring(UNTRAINED, hashlib.sha256(shared.encode()).hexdigest())
-    return jobs
+    data: Mapping[str, Any]
+    digest: str
 
 
-def with_scores(job: Job, record: Record, store: TrialStore) -> Record:
-    """Return a finished training whose numbers all describe the encoder after the last step.
+@dataclass(frozen=True)
+class Scoring:
+    """What is scored beside the runs' own measures.
 
-    The numbers with a solved last layer begin with `SOLVED`, and those before the training with one of the
-    `BASELINES`. The others are missing until the `jobs_of` the training have run.
+    Attributes:
+        asked: on all sets. ``folds`` replaces its number on the images of the training.
+        sets: the further ones, by name.
     """
-    own, numbers = settings_of(job.trial), record.result.numbers
+
+    asked: Asked = field(default_factory=Asked)
+    folds: int = 0
+    sets: Mapping[str, Further] = field(default_factory=dict)
+
+    def jobs_of(self, job: Job, record: Record, store: TrialStore) -> dict[str, Job]:
+        """Return the jobs that a finished training needs for a table, by the prefix of their numbers."""
+        run, own, numbers = store.run_of(record), settings_of(job.trial), record.result.numbers
+        if run is None or not RunFolder(run).summary.is_file():
+            return {}
+
+        def scoring(encoder: str, of: str, name: str | None = None) -> Job:
+            arguments = {
+                "settings": job.trial.arguments.get("changes", job.trial.arguments), "encoder": encoder,
+                "run": str(run.absolute()), "few": self.asked.few, "folds": self.folds,
+            }  # fmt: skip
+            files = {"run": of, "settings": of}
+            if name is not None:
+                arguments |= {"data": self.sets[name].data, "folds": self.asked.folds}
+                files["data"] = self.sets[name].digest
+            trial = Trial("exact", arguments, score, files=files, code=job.trial.code)
+            where = "" if name is None else f" on {name}"
+            return Job(trial, f"{job.name}, scores of the {encoder} encoder{where}", MINUTES)
+
+        encoders = {} if numbers.get("diverged") else {"": ("trained", record.name)}
+        before = START if own["encoder"]["weights"] else UNTRAINED
+        if f"{before}.quality" in numbers:
+            shared = f"{own['seed']} {before_training(record.spec)}"  # all methods of a seed start alike
+            encoders[f"{before}."] = UNTRAINED, hashlib.sha256(shared.encode()).hexdigest()
+        solved = {"", f"{UNTRAINED}." * own["evaluation"]["calibrated"]}
+        jobs = {}
+        for prefix, encoder in encoders.items():
+            if (
+                self.asked.few
+                or self.folds
+                or (own["encoder"]["last_layer"] == "solved" and prefix in solved)
+            ):
+                jobs[prefix] = scoring(*encoder)
+            jobs |= {f"{prefix}{TRANSFER}{name}.": scoring(*encoder, name) for name in self.sets}
+        return jobs
+
+    def added_to(self, job: Job, record: Record, store: TrialStore) -> Record:
+        """Return a finished training with its numbers `_by_encoder`, and those of its finished `jobs_of`."""
+        numbers = _by_encoder(record.result, settings_of(job.trial))
+        for prefix, scoring in self.jobs_of(job, record, store).items():
+            if scored := store.get(scoring.trial):
+                numbers |= {prefix + name: value for name, value in scored.result.numbers.items()}
+        return replace(record, result=replace(record.result, numbers=numbers))
+
+
+def _by_encoder(result: Result, settings: Mapping[str, Any]) -> dict[str, float]:
+    """Return the numbers of a training, of which those without a prefix describe the encoder as trained.
+
+    Those with a solved last layer begin with `SOLVED`, and those before the training with one of `BASELINES`.
+    """
+    numbers, encoder, is_calibrated = (
+        result.numbers,
+        settings["encoder"],
+        settings["evaluation"]["calibrated"],
+    )
     # a run exports its starting weights if they are better, and then has their accuracies at the top
     trained = {name.removeprefix("trained."): x for name, x in numbers.items() if name.startswith("trained.")}
     numbers = {name: x for name, x in numbers.items() if not name.startswith("trained.")} | trained
-    is_calibrated = own["evaluation"]["calibrated"]
-    if own["encoder"]["last_layer"] == "solved":
+    if encoder["last_layer"] == "solved":
         numbers = {_as_solved(name, is_calibrated): value for name, value in numbers.items()}
-    first, *_, last = 2 * (record.result.series.get("knn") or [None])
-    before = START if own["encoder"]["weights"] else UNTRAINED
-    if last is not None:
-        numbers["validation_knn"] = last
-    is_first_step = before == START or is_calibrated or own["encoder"]["first_layer"] == "random"
-    if first is not None and is_first_step and any(name.startswith(f"{before}.") for name in numbers):
-        numbers[f"{before}.validation_knn"] = first
-    for prefix, scoring in jobs_of(job, record, store).items():
-        if scored := store.get(scoring.trial):
-            numbers |= {prefix + name: value for name, value in scored.result.numbers.items()}
-    return replace(record, result=replace(record.result, numbers=numbers))
+    curve, before = result.series.get("knn") or [None], START if encoder["weights"] else UNTRAINED
+    if curve[-1] is not None:
+        numbers["validation_knn"] = curve[-1]
+    is_first_step = before == START or is_calibrated or encoder["first_layer"] == "random"
+    if curve[0] is not None and is_first_step and any(name.startswith(f"{before}.") for name in numbers):
+        numbers[f"{before}.validation_knn"] = curve[0]
+    return numbers
 
 
 def _as_solved(name: str, is_calibrated: bool) -> str:
@@ -96,44 +146,19 @@ def _as_solved(name: str, is_calibrated: bool) -> str:
     return SOLVED + name if is_solved else name
 
 
-def score(run: str, settings: Mapping[str, Any], encoder: Literal["trained", "untrained"]) -> Result:
-    """Measure the encoder of a kept run after its last step, or before its first, as the run itself does."""
-    from stopgrad.diagnostics import effective_rank
-    from stopgrad.evaluation.measures import materialise, view_quality
-    from stopgrad.evaluation.probes import NOT_FEW, Probed, figures_of
-    from stopgrad.lab.ledger.trials import as_begun
-    from stopgrad.runs.as_trained import as_trained
-    from stopgrad.runs.images import as_it_began
-    from stopgrad.runs.processes import launch
-    from stopgrad.runs.seen_labels import to_inherit
-    from stopgrad.starting_weights import saved_start
-    from stopgrad.stored.checkpoint import load_checkpoint, restore_weights
-    from stopgrad.training.pretrain import complete
-    from stopgrad.training.session import Session
+def score(
+    run: str, settings: Mapping[str, Any], encoder: Literal["trained", "untrained"], few: Sequence[str],
+    folds: int | None, data: Mapping[str, Any] | None = None, module: nn.Module | None = None,
+) -> Result:  # fmt: skip
+    """Measure the encoder of a kept run after its last step, or before its first, as the run itself does.
 
-    folder = RunFolder(Path(run))
-    own = complete(as_begun(resolve(settings), folder.path))
-    own = own.but(data=as_it_began(folder, own.data))
-    start = saved_start(folder.start) if own.has_start else None
-    session = Session.open(own, launch(own), start, to_inherit(folder, {}))
-    dataset, embedder = session.dataset, session.embedder
-    if encoder == UNTRAINED:
-        network = session.calibrate(session.learner).encoder
-    else:
-        weights = load_checkpoint(folder.checkpoint)["learner"].items()
-        last = {name.removeprefix("encoder."): w for name, w in weights if name.startswith("encoder.")}
-        restore_weights(session.learner.encoder, last, folder.checkpoint)
-        if (unsolved := as_trained(session.learner.encoder, folder)) is None:
-            return Result({})
-        network = unsolved.to(embedder.device)
-    shown = materialise(dataset.without_labels(dataset.test), own.evaluation.images, embedder.size)
-    numbers: dict[str, float | None] = {
-        "quality": float(view_quality(network, embedder, shown, session.views).mean()),
-        "h.effective_rank": float(effective_rank(embedder.outputs(network, shown))),
-    }
-    if dataset.probe.labels is not None and dataset.test.labels is not None:
-        vectors = [embedder.outputs(network, part) for part in (dataset.probe, dataset.val, dataset.test)]
-        probed = Probed.of(vectors, dataset, own.evaluation, embedder.device)
-        numbers |= figures_of([probed], dataset, own.evaluation, embedder.device)[0]
-        numbers |= NOT_FEW if session.seen_labels else {}
-    return Result({name: value for name, value in numbers.items() if value is not None})
+    With the settings ``data`` of a further set, it is scored on that set, as by `stopgrad.probe`.
+    """
+    from stopgrad.lab.ledger.scored_run import ScoredRun  # it imports all that a training needs
+
+    scored, asked = ScoredRun.open(RunFolder(Path(run)), resolve(settings), module), Asked(few, folds)
+    if (network := scored.untrained() if encoder == UNTRAINED else scored.trained()) is None:
+        return Result({})
+    if data is None and encoder != UNTRAINED and settings["method"] == "supervised":
+        asked = Asked((), 0)  # it has learned all labels
+    return Result(scored.on_own(network, asked) if data is None else scored.on_other(network, data, asked))

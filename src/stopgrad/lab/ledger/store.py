@@ -16,7 +16,7 @@ import shutil
 import sys
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import cached_property
@@ -25,6 +25,7 @@ from pathlib import Path
 from typing import Any
 
 from stopgrad._utils.files import scratch_folder, to_json, write_text
+from stopgrad._utils.locks import file_lock
 from stopgrad.errors import UsageError
 from stopgrad.lab.ledger import packs
 from stopgrad.lab.ledger.schema import Experiment, Function, Result, Trial, canonical, identity_of, name_of
@@ -36,7 +37,7 @@ THREADS = 1
 """Threads of a trial. Rounding depends on their number."""
 DIGITS = 16
 """Digits of the hash in a file's name."""
-RUNS, UNFINISHED = "runs", "runs/unfinished"
+RUNS, UNFINISHED, LOCKS = "runs", "runs/unfinished", ".locks"
 SPEC = "trial.json"
 """File in a kept run that says which trial it is."""
 
@@ -197,6 +198,17 @@ class TrialStore:
         new = self.folder.absolute() / UNFINISHED / self.key(trial)
         write_text(new / SPEC, to_json(TRIAL.stamped({"spec": trial.spec})) + "\n")
         return new
+
+    def lock(self, trial: Trial, seconds: float = 0) -> AbstractContextManager[bool]:
+        """Return the `file_lock` that a command holds from `begin` to `put`."""
+        name = hashlib.sha256(trial.identity.encode()).hexdigest()[:DIGITS]
+        return file_lock(self.folder / RUNS / LOCKS / name, seconds)
+
+    def has_arrived(self, trial: Trial) -> bool:
+        """Return whether another command has stored a trial that was missing. `get` then finds it."""
+        if is_there := self.path(trial).is_file():
+            vars(self).pop("_records", None)
+        return is_there
 
     def run_of(self, record: Record) -> Path | None:
         """Return the folder with the run and the encoder of a finished trial, if it was kept."""

@@ -1,22 +1,26 @@
 """A sweep: variants of a training, each with several seeds. The runner runs their trials like all others."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import product
 from typing import Any
 
 from stopgrad.lab.ledger.runner import Job
-from stopgrad.lab.ledger.scores import jobs_of, with_scores
+from stopgrad.lab.ledger.scores import Scoring
 from stopgrad.lab.ledger.store import Record, TrialStore
 
 
 @dataclass(frozen=True)
 class Variant:
-    """A method, the ``values`` of the settings that vary by their paths, and the job of each seed."""
+    """A method, the ``values`` of the settings that vary by their paths, and the job of each seed.
+
+    ``passes`` through the encoders are the cost of one image in a step, if that is known.
+    """
 
     method: str
     values: Mapping[str, Any]
     jobs: Mapping[int, Job]
+    passes: float | None = None
 
 
 @dataclass(frozen=True)
@@ -27,6 +31,12 @@ class Line:
     values: Mapping[str, Any]
     records: Mapping[int, Record]
     missing: int
+    passes: float | None = field(default=None, kw_only=True)
+
+    @property
+    def has_diverged(self) -> bool:
+        """Whether any seed has."""
+        return any(record.result.numbers.get("diverged") for record in self.records.values())
 
     def numbers(self, *names: str) -> list[float]:
         """Return the first of these measures that all seeds have. The mean of only some would flatter."""
@@ -37,9 +47,10 @@ class Line:
 
 @dataclass(frozen=True)
 class Sweep:
-    """The variants, in the order of their table."""
+    """The variants, in the order of their table, and how their encoders are scored."""
 
     variants: Sequence[Variant]
+    scores: Scoring = field(default_factory=Scoring)
 
     @classmethod
     def grid(
@@ -64,17 +75,19 @@ class Sweep:
     def scoring(self, store: TrialStore) -> dict[str, Job]:
         """Return the jobs that score the encoders of the finished trials, by `Trial.identity`."""
         finished = ((job, record) for job in self.jobs().values() if (record := store.get(job.trial)))
-        jobs = [own for job, record in finished for own in jobs_of(job, record, store).values()]
+        jobs = [own for job, record in finished for own in self.scores.jobs_of(job, record, store).values()]
         return {job.trial.identity: job for job in jobs}
 
     def lines(self, store: TrialStore) -> list[Line]:
-        """Return a line for each variant, from the trials that are finished, `with_scores`."""
+        """Return a line for each variant, from the trials that are finished, with their scores."""
         lines = []
         for own in self.variants:
             records = {
-                seed: with_scores(job, record, store)
+                seed: self.scores.added_to(job, record, store)
                 for seed, job in own.jobs.items()
                 if (record := store.get(job.trial))
             }
-            lines.append(Line(own.method, own.values, records, len(own.jobs) - len(records)))
+            lines.append(
+                Line(own.method, own.values, records, len(own.jobs) - len(records), passes=own.passes)
+            )
         return lines

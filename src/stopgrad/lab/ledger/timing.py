@@ -4,6 +4,8 @@ import heapq
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from torch import nn
+
 from stopgrad._utils.progress import display, phase, warn
 from stopgrad.config.resolve import resolve
 from stopgrad.data.standard.digits import PARTS
@@ -78,11 +80,13 @@ def seconds_of(jobs: Iterable[Job], store: TrialStore, executor: str = "processe
     return seconds
 
 
-def measure(changes: Mapping[str, Any], linear: Mapping[str, Any] | None) -> Result:
+def measure(
+    changes: Mapping[str, Any], linear: Mapping[str, Any] | None, module: nn.Module | None = None
+) -> Result:
     """Return the ``steps`` of a run, the seconds of its ``training``, and those of the ``rest``."""
     settings = complete(resolve(changes))
     with freed_memory_kept(), display(False):
-        plan = prepare(settings, launch(settings), None, None)
+        plan = prepare(settings, launch(settings), None, None, module)
     rest = plan.seconds - plan.spent - plan.training
     if linear is not None:
         protocol = Protocol(**linear)

@@ -16,6 +16,8 @@ from stopgrad.lab.ledger.own_code import announce
 from stopgrad.lab.ledger.schema import ONLY_SPEED, Function, Result, Trial
 
 if TYPE_CHECKING:
+    from torch import nn
+
     from stopgrad.config.schema import RunSettings
 
 NO_RESULTS = ("seed", "epochs", "images_per_second", "first_bad_step", "learned")
@@ -27,14 +29,15 @@ SERIES_DIGITS = 5
 def run_trial(trial: Trial) -> Result:
     """Run a trial. The same trial gives the same result, in any process, before or after any other.
 
-    If the trial has a folder, its function gets that as the argument ``folder``.
+    If the trial has a folder, its function gets that as ``folder``, and any own encoder as ``module``.
     """
-    announce(trial.code)
+    given, encoder = trial.arguments, announce(trial.code)
+    module = encoder and encoder.built((given.get("settings") or given.get("changes") or given)["seed"])
     with nullcontext() if trial.folder is None else _kept_run(trial.folder):
         if trial.function is None:
-            return train(trial.arguments, trial.folder, trial.linear)
-        kept = {} if trial.folder is None else {"folder": trial.folder}
-        return compute(trial.function, {**trial.arguments, **kept})
+            return train(given, trial.folder, trial.linear, module)
+        more = {name: own for name, own in (("folder", trial.folder), ("module", module)) if own is not None}
+        return compute(trial.function, {**given, **more})
 
 
 def compute(function: Function, arguments: Mapping[str, Any]) -> Result:
@@ -44,8 +47,9 @@ def compute(function: Function, arguments: Mapping[str, Any]) -> Result:
 
 
 def train(
-    arguments: Mapping[str, Any], kept: Path | None = None, linear: Mapping[str, Any] | None = None
-) -> Result:
+    arguments: Mapping[str, Any], kept: Path | None = None, linear: Mapping[str, Any] | None = None,
+    module: "nn.Module | None" = None,
+) -> Result:  # fmt: skip
     """Run a training trial. If the folder ``kept`` is given, it holds the run, and a stopped one resumes."""
     from stopgrad.config.resolve import resolve
     from stopgrad.lab.ledger.features.encoder import on_features
@@ -59,7 +63,7 @@ def train(
         summary, epochs = FeatureTraining(settings).run()
         return Result(numbers_of(summary), series_of(epochs))
     with run_folder(kept) as folder:
-        summary = pretrain(settings, folder)
+        summary = pretrain(settings, folder, module)
         numbers = numbers_of(summary)
         if linear is not None and "linear_probe" in numbers:
             numbers["linear_probe_ours"] = numbers.pop("linear_probe")
@@ -70,7 +74,7 @@ def train(
         return Result(numbers, series_of(Run(folder).epochs))
 
 
-def pretrain(settings: "RunSettings", folder: Path) -> dict[str, Any]:
+def pretrain(settings: "RunSettings", folder: Path, module: "nn.Module | None" = None) -> dict[str, Any]:
     """Run or resume a pretraining, and return its summary; `UsageError` as `require_whole_batches`."""
     from stopgrad.stored.checkpoint import load_checkpoint
     from stopgrad.stored.run import RunFolder
@@ -81,7 +85,7 @@ def pretrain(settings: "RunSettings", folder: Path) -> dict[str, Any]:
             require_whole_batches(load_checkpoint(checkpoint).get("parts", 1), settings, folder)
 
     check()
-    summary = run(settings, folder, resume=True, show_progress=False)
+    summary = run(settings, folder, resume=True, show_progress=False, module=module)
     check()
     return summary
 

@@ -82,3 +82,11 @@ def write(rows: Sequence["Row"]) -> None:
 def read() -> dict[str, dict[str, Any]]:
     """Return what `write` has stored, by the names of the claims."""
     return dict(json.loads(lzma.decompress(FILE.read_bytes())))
+
+
+def other_verdict(row: "Row") -> str:
+    """Return a sentence if the ledger gives a claim another verdict than this row does; otherwise nothing."""
+    known = read().get(row.experiment.id, {}).get("summary") if row.verdict else None
+    if not known or row.verdict is None or known["verdict"] == row.verdict.outcome:
+        return ""
+    return f'The verdict of the ledger is "{known["verdict"]}" ({known["where"]}); see {known["command"]}'

@@ -5,7 +5,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from dataclasses import asdict, dataclass
 from typing import Any, get_args
 
-from stopgrad.lab.ledger.deciding import about_added_seeds, to_decide
+from stopgrad.lab.ledger.deciding import about_added_seeds, reason, to_decide
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.rules import (
     FAILS,
@@ -170,7 +170,7 @@ def outcome(row: Row) -> str:
 def why(row: Row) -> str:
     """Return the reason for the verdict, or the number of finished trials and the preliminary verdict."""
     if row.verdict is not None:
-        return row.verdict.explained
+        return reason(row)
     there = len(row.finished)
     said = f"{there} of {there + len(row.missing)} trials are there"
     if row.so_far is None:

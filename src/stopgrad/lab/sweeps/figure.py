@@ -1,7 +1,6 @@
-"""The figure of a sweep: the mean of each line with its interval, and a dot for each seed."""
+"""The figures of a sweep: the mean of each line with its interval, and its learning curves."""
 
-from html import escape
-from itertools import cycle
+from itertools import cycle, product
 
 import numpy as np
 
@@ -9,24 +8,35 @@ from stopgrad.config.parse import text_of
 from stopgrad.lab.ledger.scores import BASELINES
 from stopgrad.lab.ledger.statistics import student
 from stopgrad.lab.ledger.sweep import Line
-from stopgrad.lab.sweeps.tables import MEASURES, Table, name_of, title_of, values_of
+from stopgrad.lab.page import traces
+from stopgrad.lab.sweeps.columns import Measure
+from stopgrad.lab.sweeps.tables import Table, name_of, title_of
+from stopgrad.report.figures.style import escaped
 from stopgrad.theory.figures import style
 
 SEE = "A square is the mean over the seeds, with its 95 % interval. A dot is one seed. Bands are intervals."
+SEE_CURVES = (
+    f"{traces.SEE} No curve includes a solved layer. The losses of two methods need not be comparable."
+)
+CURVES = {
+    "knn": ("validation kNN, %", 100), "quality": ("quality, bits", 1), "h.effective_rank": ("rank", 1),
+    "loss": ("loss", 1),
+}  # fmt: skip
+"""Series of a trial -> the title of its axis, and its scale."""
 SPREAD = 0.3
 """Share of the distance between two values over which methods are spread, so that no bar hides another."""
 
 
 def picture(table: Table, title: str, along: str | None = None) -> style.Sketch:
     """Draw the first two measures against the setting ``along``, or else with a place for each method."""
-    measures = table.measures[:2]
-    figure = style.sketch(escape(title), SEE, panels=[""] * len(measures), gap=0.1, height=380)
+    measures = list(table.measures.values())[:2]
+    figure = style.sketch(escaped(title), SEE, panels=[""] * len(measures), gap=0.1, height=380)
     series: dict[str, list[Line]] = {}
     for line in table.lines:
         others = {path: value for path, value in line.values.items() if path != along}
-        series.setdefault(escape(name_of(title_of(line), others)), []).append(line)
+        series.setdefault(escaped(name_of(title_of(line), others)), []).append(line)
     trained = [name for name, lines in series.items() if lines[0].name not in BASELINES]
-    values = [escape(text_of(line.values[along])) for line in table.lines if along and along in line.values]
+    values = [escaped(text_of(line.values[along])) for line in table.lines if along and along in line.values]
     ticks = list(dict.fromkeys(values)) if along else trained
     colours = dict(zip(trained, cycle(style.SERIES)))
     # the others are the same for all places, and lie below
@@ -37,21 +47,43 @@ def picture(table: Table, title: str, along: str | None = None) -> style.Sketch:
         for at, name in enumerate(placed):
             shift = SPREAD * ((at + 0.5) / len(placed) - 0.5)
             places = {
-                ticks.index(escape(text_of(line.values[along]))) + shift if along else at: line
+                ticks.index(escaped(text_of(line.values[along]))) + shift if along else at: line
                 for line in series[name]
             }
             _means(figure, places, measure, name, colours.get(name, style.GREY), col)
         span = (-0.5, len(ticks) - 0.5)
-        style.axes(figure, escape(along or ""), MEASURES[measure].title, col=col, x_range=span)
+        style.axes(figure, escaped(along or ""), measure.title, col=col, x_range=span)
         figure.update_xaxes(tickvals=list(range(len(ticks))), ticktext=ticks, col=col)
     return figure
 
 
+def curves(table: Table, title: str) -> style.Sketch | None:
+    """Draw the measures on validation images during the training; None if no trial has any."""
+    lines = [line for line in table.lines if line.name not in BASELINES]
+    series = [[record.result.series for record in line.records.values()] for line in lines]
+    known = {name for own in series for seed in own if "step" in seed for name in seed}
+    shown = [name for name in CURVES if name in known and not (name == "quality" and "knn" in known)]
+    if not shown:
+        return None
+    figure = style.sketch(escaped(title), SEE_CURVES, panels=[""] * len(shown), height=380)
+    looks = cycle(product(("solid", "dash", "dot", "dashdot"), style.SERIES))
+    for line, own, (dash, colour) in zip(lines, series, looks, strict=False):
+        name = escaped(name_of(title_of(line), line.values))
+        for col, measure in enumerate(shown, start=1):
+            band = traces.collect(own, measure, along="step")
+            low, mean, high = (CURVES[measure][1] * values for values in (band.low, band.mean, band.high))
+            style.band(figure, band.x, low, high, name, colour, col=col)
+            style.line(figure, band.x, mean, name, colour, dash=dash, col=col)
+    for col, measure in enumerate(shown, start=1):
+        style.axes(figure, "step", CURVES[measure][0], col=col)
+    return figure
+
+
 def _means(
-    figure: style.Sketch, lines: dict[float, Line], measure: str, name: str, colour: str, col: int
+    figure: style.Sketch, lines: dict[float, Line], measure: Measure, name: str, colour: str, col: int
 ) -> None:
-    scale = MEASURES[measure].scale
-    seeds = {x: [scale * value for value in values_of(line, measure)] for x, line in lines.items()}
+    scale = measure.scale
+    seeds = {x: [scale * value for value in measure.of(line)] for x, line in lines.items()}
     found = {x: student(values) for x, values in seeds.items() if values}
     style.scatter(
         figure, name, x=list(seeds), y=[found[x].mean if x in found else None for x in seeds],
@@ -64,9 +96,9 @@ def _means(
 
 
 def _level(
-    figure: style.Sketch, line: Line, measure: str, name: str, colour: str, places: int, col: int
+    figure: style.Sketch, line: Line, measure: Measure, name: str, colour: str, places: int, col: int
 ) -> None:
-    if values := [MEASURES[measure].scale * value for value in values_of(line, measure)]:
+    if values := [measure.scale * value for value in measure.of(line)]:
         found, span = student(values), [-0.5, places - 0.5]
         low, high, mean = (np.full(2, value) for value in (found.low, found.high, found.mean))
         style.band(figure, np.array(span), low, high, name, colour, col=col)

@@ -2,8 +2,9 @@
 
 import math
 import os
+import re
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache, reduce
 from itertools import starmap
 from pathlib import Path
@@ -12,28 +13,36 @@ from typing import Any
 from stopgrad._utils.own import Own
 from stopgrad._utils.progress import note
 from stopgrad.config import flags
+from stopgrad.config.inspection import inspect
 from stopgrad.config.layers import section
 from stopgrad.config.machine import resolve_device
 from stopgrad.config.own_code import with_own_code
-from stopgrad.config.parse import leaves, merge, nested
+from stopgrad.config.parse import leaves, merge, nested, read_yaml
 from stopgrad.config.recipes import MADE_FOR, OF_DATA, ONE_CORE, ONE_GPU, RECIPES
 from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import AXES, OPTIONS, RunSettings
 from stopgrad.data.finding.data_names import folder_of, path_of, with_path
-from stopgrad.data.sources import Survey, survey
+from stopgrad.data.sources import DataSettings, Survey, survey
 from stopgrad.errors import UsageError
+from stopgrad.evaluation.review import Asked
 from stopgrad.jobs.own_inputs import with_own_inputs
-from stopgrad.lab.ledger.own_code import packed
+from stopgrad.jobs.probing import Transfer, sets_of
+from stopgrad.lab.ledger.own_code import OwnEncoder, packed
 from stopgrad.lab.ledger.runner import Job
-from stopgrad.lab.ledger.schema import Trial
+from stopgrad.lab.ledger.schema import Trial, canonical
+from stopgrad.lab.ledger.scores import Further, Scoring
 from stopgrad.lab.ledger.sweep import Sweep, Variant
 from stopgrad.lab.sweeps.files import Files, places_in
 from stopgrad.lab.sweeps.tables import name_of
 from stopgrad.methods.catalog import entry_of
+from stopgrad.networks._given import name_of as module_name
+from stopgrad.runs.images import with_changes
 from stopgrad.training.given import given_settings
 from stopgrad.training.pretrain import complete
 
 MOST_TRIALS = 10_000
+PARTS = (*OPTIONS, "projector", "views")
+"""The settings whose options may differ between methods."""
 FLAGS = {"method": "--method", "seed": "--seeds", "data.name": "--data", "data.dir": "--data-dir"}
 """The settings that cannot vary, and their own flags."""
 
@@ -53,6 +62,10 @@ def axes_of(vary: Mapping[str, Any]) -> dict[str, list[Any]]:
             raise UsageError(f"--vary {name}: is given twice; list all its values at once")
         if isinstance(values, str) or not isinstance(values, Sequence) or not values:
             raise UsageError(f"--vary {name}: needs a list of values")
+        if len(values) > MOST_TRIALS:
+            raise UsageError(
+                f"--vary {name}: has {len(values):,} values, and at most {MOST_TRIALS:,} are allowed"
+            )
         if twice := [value for at, value in enumerate(values) if value in values[:at]]:
             raise UsageError(
                 f"--vary {name}: has {twice[0]} twice; commas separate the values, as in 0.1,0.3"
@@ -82,7 +95,7 @@ class Grid:
     @classmethod
     def of(
         cls, methods: Mapping[str, Any], changes: Mapping[str, Any], axes: Mapping[str, Sequence[Any]],
-        seeds: int, config: str | Path | None = None,
+        seeds: int, config: str | Path | None = None, encoder: OwnEncoder | None = None,
     ) -> "Grid":  # fmt: skip
         """Resolve the settings of all trials, so that a mistake shows before the first one starts.
 
@@ -91,6 +104,7 @@ class Grid:
             changes: the settings that all trials share, on top of those in the file ``config``.
             axes: see `axes_of`.
             seeds: the number of seeds, which count from 1.
+            encoder: the user's own, for all trials.
 
         Raises:
             UsageError: for wrong settings, or missing files.
@@ -98,14 +112,26 @@ class Grid:
         if (count := len(methods) * seeds * math.prod(map(len, axes.values()))) > MOST_TRIALS:
             raise UsageError(f"the sweep has {count:,} trials, and at most {MOST_TRIALS:,} are allowed")
         imported = {name: with_own_code({"method": method}) for name, method in methods.items()}
+        module = encoder and encoder.built(1)
+        if module is not None:  # no recipe replaces its first layer, or expects it to take several sizes
+            own = {"name": module_name(module), "first_layer": "random", "stem": "auto"}
+            changes = merge({"encoder": own, "view_scale": 1.0}, changes)
+        written = {} if config is None else read_yaml(Path(config))
+        written = {} if "method" in written else written  # else its parts are those of that method alone
 
         def settings_of(method: str, values: Mapping[str, Any], without: Collection[str]) -> RunSettings:
             by_depth = sorted(values, key=lambda path: path.count("."))  # a part comes before its options
             layers = [_without(changes, without), *(nested(path, values[path]) for path in by_depth)]
             own = reduce(merge, map(with_own_code, layers), imported[method])
-            return resolve(_with_one_recipe(with_own_inputs(given_settings(own, config, None))))
+            given = _without(given_settings(own, config, None), {*without} - leaves(own).keys())
+            given = _with_one_recipe(with_own_inputs(given))
+            try:
+                return resolve(given, inspect(given, module))
+            except UsageError as error:
+                is_of_part = re.split(r"[.:]", str(error))[0] in PARTS and len(methods) > 1
+                raise UsageError(f"{error} (in the method {method})" if is_of_part else str(error)) from None
 
-        lacking = _lacking(list(methods), changes, axes, settings_of)
+        lacking = _lacking(list(methods), [*leaves(written), *leaves(changes)], axes, settings_of)
         files, surveyed = Files(), cache(survey)
         resolved: dict[str, RunSettings] = {}
         steps: dict[str, int] = {}
@@ -116,8 +142,8 @@ class Grid:
             name, settings = name_of(method, own), settings_of(method, own, without)
             images = surveyed(settings.data).images
             _check_start(settings, images, name)
-            settings = resolved[name] = _anywhere(settings)
-            first = _trial(settings, files)
+            settings = resolved[name] = settings.but(data=_absolute(settings.data))
+            first = _trial(settings, files, encoder)
             jobs = {
                 seed: Job(
                     first.with_seed(seed), f"{name}, seed {seed}", 1, kept=True, timed_as=first.arguments
@@ -132,6 +158,19 @@ class Grid:
         sweep = Sweep.grid(methods, axes, variant)
         settings = list(resolved.values())
         return cls(sweep, settings, steps, surveyed(settings[0].data), files)
+
+    def scored(self, asked: Asked, transfer: Transfer) -> "Grid":
+        """Return the grid whose encoders are also scored in these ways; `UsageError` without labels."""
+        if self.found.classes is None and (asked.few or asked.folds) and not transfer:
+            raise UsageError(f"{'--few-labels' if asked.few else '--folds'}: the images have no labels")
+        sets = {}
+        for name, given in sets_of(transfer).items():
+            data = _absolute(with_changes(DataSettings(), given))
+            own = {**data.model_dump(mode="json", include={*given} - {"download"}), "name": data.name}
+            plain = {key: value for key, value in own.items() if key not in ("name", "dir", "labels")}
+            sets[name] = Further(own, canonical([self.files.images(data) or data.name, plain]))
+        folds = asked.folds_on(self.found.test, self.found.read) if self.found.classes else 0
+        return replace(self, sweep=replace(self.sweep, scores=Scoring(asked, folds, sets)))
 
     def further_differences(self) -> list[str]:
         """Return the settings that differ between variants, but are neither varied nor a method's."""
@@ -175,14 +214,14 @@ def _with_one_recipe(changes: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _lacking(
-    methods: Sequence[str], changes: Mapping[str, Any], axes: Mapping[str, Sequence[Any]],
+    methods: Sequence[str], shared: Sequence[str], axes: Mapping[str, Sequence[Any]],
     settings_of: Callable[[str, Mapping[str, Any], Collection[str]], RunSettings],
 ) -> Callable[[str, Mapping[str, Any]], set[str]]:  # fmt: skip
     """Return which of the given options of parts a variant lacks, such as predictor.eps for BYOL.
 
     An option that no variant has is kept, so that it is reported as a mistake.
     """
-    of_parts = [path for path in (*leaves(changes), *axes) if path.partition(".")[0] in OPTIONS]
+    of_parts = [path for path in (*shared, *axes) if path.partition(".")[0] in PARTS]
     options = {path for path in of_parts if "." in path and not path.endswith(".kind")}
     kinds = {path: values for path, values in axes.items() if path in of_parts and path not in options}
     has: dict[str, set[str]] = {}
@@ -219,24 +258,25 @@ def _check_start(settings: RunSettings, images: int, name: str) -> None:
         raise UsageError(f"{name}: {images} training images do not fill a batch; add --batch-size {fits}")
 
 
-def _trial(settings: RunSettings, files: Files) -> Trial:
+def _trial(settings: RunSettings, files: Files, encoder: OwnEncoder | None) -> Trial:
     """Return the trial of the first seed. Its settings are complete, so its worker chooses no default."""
     places, views = places_in(settings), [settings.views] if isinstance(settings.views, Own) else []
     folder = {} if folder_of(settings.data) is None else {"data.name": "folder"}  # `images` tell which
+    if encoder is not None:
+        folder["encoder.name"] = f"{settings.encoder.name} {encoder.sha256}"
     return Trial(
         "training",
         reduce(merge, starmap(nested, places.items()), {**settings.model_dump(mode="json"), "seed": 1}),
         images=files.images(settings.data),
         files={**folder, **{path: files.digest(place) for path, place in places.items()}},
-        code=packed([*settings.own_parts.values(), *views]),
+        code=packed([*settings.own_parts.values(), *views, *([] if encoder is None else [encoder])]),
     )
 
 
-def _anywhere(settings: RunSettings) -> RunSettings:
+def _absolute(data: DataSettings) -> DataSettings:
     """Return settings that work in any working directory."""
-    data = settings.data.but(download=False)  # the survey has done it
+    data = data.but(download=False)  # the survey has done it
     if (folder := folder_of(data)) is not None:
-        data = data.but(name=str(folder), dir=None)
-    elif (path := path_of(data)) is not None:
-        data = with_path(data, os.path.abspath(os.path.expanduser(path)))
-    return settings.but(data=data)
+        return data.but(name=str(folder), dir=None)
+    path = path_of(data)
+    return data if path is None else with_path(data, os.path.abspath(os.path.expanduser(path)))

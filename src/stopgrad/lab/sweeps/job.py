@@ -1,11 +1,16 @@
 """`stopgrad sweep`: train a grid of methods, settings and seeds, and end in a table."""
 
-from collections.abc import Mapping, Sequence
+import os
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from html import escape
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
+from torch import nn
+
+from stopgrad._utils.own_names import is_reference
 from stopgrad._utils.paths import local_output
 from stopgrad._utils.progress import display, note, phase
 from stopgrad._utils.results import TableResult
@@ -17,16 +22,22 @@ from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.sources import listed_once
 from stopgrad.data.sources.in_memory import is_settings
 from stopgrad.errors import UsageError
+from stopgrad.evaluation.review import Asked
 from stopgrad.jobs.inputs import changes_of, job
-from stopgrad.lab.figures import check_suffix, write_figure
+from stopgrad.jobs.probing import Transfer
+from stopgrad.lab.figures import write_figure
 from stopgrad.lab.ledger import runner, timing
 from stopgrad.lab.ledger.executors import executor_named, trials_on_cores
-from stopgrad.lab.ledger.scores import SCORING
+from stopgrad.lab.ledger.own_code import OwnEncoder
+from stopgrad.lab.ledger.scores import BASELINES, SCORING
 from stopgrad.lab.ledger.store import TrialStore
 from stopgrad.lab.sweeps import tables
-from stopgrad.lab.sweeps.figure import picture
+from stopgrad.lab.sweeps.columns import further
+from stopgrad.lab.sweeps.figure import curves, picture
 from stopgrad.lab.sweeps.grid import Grid, axes_of
+from stopgrad.lab.sweeps.printing import SUFFIXES, print_figure
 from stopgrad.stored.run import RunFolder
+from stopgrad.theory.figures.sketch import Sketch
 
 TRIALS = "trials"
 """The folder of a sweep that is its `TrialStore`."""
@@ -68,7 +79,7 @@ def sweep(
     vary: Mapping[str, Sequence[Any]] | None = None,
     seeds: int = 3,
     labels: str | Path | None = None,
-    model: str | None = None,
+    model: str | nn.Module | Callable[[], nn.Module] | None = None,
     weights: str | Path | None = None,
     epochs: int | None = None,
     batch_size: int | None = None,
@@ -78,6 +89,9 @@ def sweep(
     download: bool | None = None,
     device: flags.Device | None = None,
     config: str | Path | None = None,
+    few_labels: str | float | Iterable[str | float] | None = None,
+    folds: int | None = None,
+    transfer: Transfer = None,
     figure: str | Path | None = None,
     jobs: int | None = None,
     executor: str = "processes",
@@ -95,18 +109,20 @@ def sweep(
     Args:
         data: a folder of images, or the name of a data set; "digits" by default.
         method: a list of methods, each a name, "idea.py:method" or a `Method`. A dictionary also gives them
-            names for the table. The first one is compared with the others.
+            names for the table, and so does "NAME=byol". The first one is compared with the others.
         out: folder for the tables and the trials; by default ``runs/DATA-sweep``.
         vary: path of a setting -> its values, such as ``{"predictor.eps": [0, 0.1]}``. All combinations are
             trained. The option of a part applies only to the methods that have it, also among ``settings``.
         seeds: number of seeds of each training.
         labels: file with a table of labels. They are used for evaluation only.
-        model: name of the encoder, as for `pretrain`.
+        model: name of the encoder, as for `pretrain`. Or your own: a class or function that builds it, so
+            that each seed draws its weights, a built module, or either as "FILE.py:NAME".
         weights: as for `pretrain`, and so are ``epochs``, ``batch_size``, ``lr``, ``data_dir``, ``download``,
             ``device`` and ``config``.
         recipe: the defaults to use. By default that of a known data set, "continue" with ``weights``, and
             otherwise "one-core", or "one-gpu" on an NVIDIA GPU.
-        figure: a further file for the figure, which ends in .html, .png or .svg.
+        few_labels: as for `probe`, and so are ``folds`` and ``transfer``. They train nothing again.
+        figure: a further file for the figure, which ends in .html, .pdf, .png or .svg.
         jobs: number of trials at the same time. By default one for each GPU, or up to four if they are small.
             Without a GPU, one for every two cores, as far as the memory allows.
         executor: "processes" of this machine, or "ray".
@@ -126,9 +142,11 @@ def sweep(
         >>> result = sg.sweep("digits", ["byol", "simsiam"], seeds=1, epochs=1)  # doctest: +SKIP
         >>> result.rows[0]["knn"]["mean"]  # doctest: +SKIP
     """
-    if not (isinstance(data, str | Path | None) or is_settings(data)) or not isinstance(model, str | None):
-        raise UsageError("sweep: trials run in other processes, so data and model must be paths or names")
-    changes = changes_of({**locals(), "method": None}, settings)
+    if not (isinstance(data, str | Path | None) or is_settings(data)):
+        raise UsageError("sweep: trials run in other processes, so data must be a path or a name")
+    is_own = not isinstance(model, str | None) or (is_reference(model) and ".py" in str(model))
+    encoder, asked = OwnEncoder.given(model) if is_own else None, Asked.of(few_labels, folds)
+    changes = changes_of({**locals(), "method": None, "model": None if is_own else model}, settings)
     if "seed" in settings:
         raise UsageError("seed: a sweep has several; give their number with --seeds")
     if type(seeds) is not int or seeds < 1:
@@ -136,12 +154,16 @@ def sweep(
     methods, axes = _named(method), axes_of(vary or {})
     executor_named(executor)
     local_output(out)
-    if figure is not None:
-        check_suffix(Path(figure))
+    if figure is not None and Path(figure).suffix.lower() not in (".html", *SUFFIXES):
+        raise UsageError(
+            f"--figure {figure}: must end in .html, {', '.join(SUFFIXES[:-1])} or {SUFFIXES[-1]}"
+        )
+    if figure is not None and Path(figure).suffix.lower() in SUFFIXES and not find_spec("matplotlib"):
+        raise UsageError(f"--figure {figure}: needs Matplotlib: pip install matplotlib")
     deadline = runner.deadline_of(start_within)
     with display(not quiet):
         with phase("Planning the trials", kept=False), listed_once():
-            grid = Grid.of(methods, changes, axes, seeds, config)
+            grid = Grid.of(methods, changes, axes, seeds, config, encoder).scored(asked, transfer)
         folder = _folder(out, grid.settings[0])
         store, trials = TrialStore(folder / TRIALS), grid.sweep.jobs()
         done = runner.stored(trials, store, repeat_older)
@@ -158,23 +180,28 @@ def sweep(
         )  # fmt: skip
         done = run(trials, deadline=deadline)
         done = done.with_failures(run(grid.sweep.scoring(store), title=SCORING))
-    table = tables.Table.with_baselines(grid.sweep.lines(store))
+    table = tables.Table.with_baselines(grid.sweep.lines(store), further(grid.sweep.scores))
     notes = [set_up, *tables.cautions(table.lines, grid.found.read)]
     notes += [*tables.failures(table.lines), *tables.unscored(table.lines)]
     if differing := grid.further_differences():
         notes.append(f"The lines also differ in their defaults of {', '.join(differing)}.")
     if changed := grid.changed_parts():
         notes.append(f"In this recipe, {', and '.join(changed)}.")
+    if encoder is not None and isinstance(encoder.passed, nn.Module) and seeds > 1:
+        notes.append(
+            "All seeds start from the weights of your module. Give its class, and each draws its own."
+        )
     files = table.write(folder, store, notes)
     if table.measures:
-        drawn = picture(table, f"A sweep on {_data(grid.settings[0])}", next(iter(axes), None)).figure()
-        for path in (folder / "figure.html", *([] if figure is None else [Path(figure)])):
-            write_figure(drawn, path)
-            files["figure"] = str(path)
+        title = f"A sweep on {_data(grid.settings[0])}"
+        means = picture(table, title, next(iter(axes), None))
+        files |= _write_figures(folder, {"figure": means, "curves": curves(table, title)})
+        if figure is not None:
+            files["figure"] = _write_figure(means, Path(figure))
     entries = {
         "rows": table.rows(),
         "differences": table.rows_of_leads(),
-        "shown": list(filter(None, [table.cells(), table.cells_of_leads()])),
+        "shown": table.printed(),
         "notes": [table.legend(), *notes],
         "files": files,
         "runs": done.runs(store),
@@ -184,14 +211,51 @@ def sweep(
     return SweepResult(entries, table.columns())
 
 
+def _write_figures(folder: Path, figures: Mapping[str, Sketch | None]) -> dict[str, str]:
+    """Write each figure as a page and as PDF, and return kind -> path. No earlier one stays in its place."""
+    files = {}
+    for name, sketch in figures.items():
+        for suffix in ("html", "pdf"):
+            (path := folder / f"{name}.{suffix}").unlink(missing_ok=True)
+            if sketch is not None and (suffix == "html" or find_spec("matplotlib")):
+                files["figure" if path.name == "figure.html" else f"{name}_{suffix}"] = _write_figure(
+                    sketch, path
+                )
+    return files
+
+
+def _write_figure(sketch: Sketch, path: Path) -> str:
+    if path.suffix.lower() == ".html":
+        write_figure(sketch.figure(), path)
+    else:
+        print_figure(sketch, path)
+    return str(path)
+
+
 def _named(given: Any) -> dict[str, Any]:
     """Return name in the table -> method."""
     if not given:
         raise UsageError("--method: name the methods to train, such as --method byol directpred")
     if isinstance(given, Mapping):
-        return {str(name): method for name, method in given.items()}
-    methods = given if isinstance(given, list | tuple) else [given]
-    return {own if isinstance(own, str) else f"method {at}": own for at, own in enumerate(methods, start=1)}
+        pairs = [(str(name), method) for name, method in given.items()]
+    else:
+        methods = given if isinstance(given, list | tuple) else [given]
+        pairs = [
+            _split(own) if isinstance(own, str) else (f"method {at}", own)
+            for at, own in enumerate(methods, 1)
+        ]
+    named = dict(pairs)
+    for name, method in pairs:
+        if not name.strip() or name in BASELINES or (named[name] is not method and named[name] != method):
+            raise UsageError(f"--method: the name '{name}' is empty or taken; choose another one")
+    return named
+
+
+def _split(text: str) -> tuple[str, str]:
+    """Return the name and the method of NAME=METHOD. Both a name and a path may have further equals signs."""
+    ends = [text[at + 1 :] for at, sign in enumerate(text) if sign == "="]
+    method = next((end for end in (text, *ends) if os.path.isfile(end.rpartition(":")[0])), [text, *ends][-1])
+    return text.removesuffix(f"={method}"), method
 
 
 def _data(settings: RunSettings) -> str:

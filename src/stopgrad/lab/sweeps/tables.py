@@ -1,20 +1,24 @@
 """The lines of a sweep as means with intervals: in words, and as CSV, Markdown and LaTeX."""
 
 import math
-import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, dataclass, field, replace
+from functools import cached_property
+from operator import sub
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from stopgrad._utils.files import whole_file, write_text
 from stopgrad.config.parse import text_of
+from stopgrad.evaluation.review import DRAWS, FEW, OVER_FOLDS
 from stopgrad.jobs.tables import write_table
 from stopgrad.lab.ledger.schema import Result
 from stopgrad.lab.ledger.scores import BASELINES, BEFORE_TRAINING, SOLVED, START, UNTRAINED, before_training
 from stopgrad.lab.ledger.statistics import student
 from stopgrad.lab.ledger.store import Record, TrialStore
 from stopgrad.lab.ledger.sweep import Line
+from stopgrad.lab.sweeps.columns import MEASURES, Measure
+from stopgrad.lab.sweeps.markup import latex, markdown, paragraphs
 from stopgrad.report import cautions as of_a_run
 from stopgrad.stored.formats import KEY
 
@@ -31,38 +35,13 @@ NAMES = {
 }
 
 
-class Measure(NamedTuple):
-    """A column: its heading, the names of its number in a trial by preference, and how it is printed."""
-
-    title: str
-    numbers: tuple[str, ...]
-    scale: float = 100
-    digits: int = 1
-
-
-MEASURES = {
-    "knn": Measure("kNN, %", ("knn_balanced", "knn")),
-    "linear_probe": Measure("linear, %", ("linear_probe_balanced", "linear_probe")),
-    "validation_knn": Measure("validation kNN, %", ("validation_knn",)),
-    "quality": Measure("quality, bits", ("quality",), 1, 2),
-    "effective_rank": Measure("rank", ("h.effective_rank",), 1, 1),
-}
-MEASURES |= {
-    f"solved_{name}": own._replace(
-        title=f"solved layer: {own.title}", numbers=tuple(SOLVED + number for number in own.numbers)
-    )
-    for name, own in MEASURES.items()
-    if name in ("knn", "linear_probe", "quality")
-}
-
-
-def values_of(line: Line, measure: str) -> list[float]:
-    """Return one of the `MEASURES` of each finished seed; none if a seed lacks it or has diverged."""
-    return [] if _has_diverged(line) else line.numbers(*MEASURES[measure].numbers)
-
-
-def _has_diverged(line: Line) -> bool:
-    return any(record.result.numbers.get("diverged") for record in line.records.values())
+CURVES = {
+    "loss": "loss", "validation_knn": "knn", "quality": "quality", "effective_rank": "h.effective_rank",
+    "std_of_z": "z.std",
+}  # fmt: skip
+"""Column of ``curves.csv`` -> the series of a trial. None includes a solved layer."""
+ABLATION, NOTHING = "ablation", "none"
+"""The column that says what ``--ablate`` has changed, and its value for a method as it is."""
 
 
 def title_of(line: Line) -> str:
@@ -75,14 +54,23 @@ def name_of(method: str, values: Mapping[str, Any]) -> str:
     return ", ".join([method, *(f"{path}={text_of(value)}" for path, value in values.items())])
 
 
+class Lead(NamedTuple):
+    """Two lines, and for each measure the first minus the second in each seed that both have."""
+
+    ours: Line
+    other: Line
+    differences: dict[str, list[float]]
+
+
 @dataclass(frozen=True)
 class Table:
-    """The lines of a sweep, followed by any `BASELINES`."""
+    """The lines of a sweep, followed by any `BASELINES`, and the columns that they have beside `MEASURES`."""
 
     lines: Sequence[Line]
+    further: Mapping[str, Measure] = field(default_factory=dict)
 
     @classmethod
-    def with_baselines(cls, lines: Sequence[Line]) -> "Table":
+    def with_baselines(cls, lines: Sequence[Line], further: Mapping[str, Measure]) -> "Table":
         """Add the encoders before training, which each trial has measured too: once for each that differs."""
         groups: dict[str, list[Line]] = {}
         for line in lines:
@@ -93,67 +81,82 @@ class Table:
             found = [
                 (first, replace(own, values={**first.values, "as for": first.name})) for first, own in found
             ]
-        return cls([*lines, *(own for _, own in found)])
+        return cls([*lines, *(own for _, own in found)], further)
 
     @property
     def axes(self) -> list[str]:
         """The paths of the settings that vary."""
         return list(dict.fromkeys(path for line in self.lines for path in line.values))
 
-    @property
-    def measures(self) -> list[str]:
-        """The `MEASURES` that are shown. The quality stands in for the accuracies if there are no labels."""
-        known = [name for name in MEASURES if any(values_of(line, name) for line in self.lines)]
-        return [name for name in known if not (name.endswith("quality") and {"knn", "solved_knn"} & {*known})]
+    @cached_property
+    def known(self) -> dict[str, Measure]:
+        """The measures that any line has."""
+        return {
+            name: own for name, own in (MEASURES | dict(self.further)).items() if any(map(own.of, self.lines))
+        }
 
-    def cells(self) -> list[list[str]]:
-        """Return the heading and the rows as text."""
-        rows = [["method", *self.axes, "seeds", *(MEASURES[name].title for name in self.measures)]]
+    @cached_property
+    def measures(self) -> dict[str, Measure]:
+        """The measures that are printed. The quality stands in for the accuracies if there are no labels."""
+        known = {*self.known, *(["validation_knn"] if "knn" in self.known else [])}
+        return {name: own for name, own in self.known.items() if own.yields_to not in known}
+
+    def printed(self) -> list[list[list[str]]]:
+        """Return the heading and the rows of each table as text: the means, and then the `leads`."""
+        main = {name: own for name, own in self.measures.items() if name in MEASURES}
+        further = {name: own for name, own in self.measures.items() if name not in MEASURES}
+        compared = {name: own for name, own in main.items() if name != "effective_rank"}
+        means, leads = self._cells(main), list(self.leads())
+        if len({line.passes for line in self.lines if line.passes is not None}) > 1:
+            costs = ["-" if line.passes is None else f"{line.passes:.3g}" for line in self.lines]
+            means = [[*row, cost] for row, cost in zip(means, ["passes", *costs], strict=True)]
+        tables = [means, *([self._cells(further)] if further else [])]
+        return tables + [self._cells_of_leads(leads, own) for own in (compared, further) if leads and own]
+
+    def _cells(self, measures: Mapping[str, Measure]) -> list[list[str]]:
+        rows = [["method", *self.axes, "seeds", *(own.title for own in measures.values())]]
         for line in self.lines:
             done = len(line.records)
             rows.append([
                 title_of(line),
                 *(text_of(line.values[path]) if path in line.values else "-" for path in self.axes),
                 f"{done} of {done + line.missing}" if line.missing else str(done),
-                *(_cell(values_of(line, name), MEASURES[name]) for name in self.measures),
+                *(_cell(own.of(line), own) for own in measures.values()),
             ])  # fmt: skip
         return rows
 
-    def leads(self) -> Iterator[tuple[Line, Line, dict[str, list[float]]]]:
-        """Yield a line of the first method, another method's with the same values, and their differences.
+    def leads(self) -> Iterator[Lead]:
+        """Yield the first method minus each other with the same values, and each ablation minus its method.
 
-        Trials with the same seed see the same views, so the differences are taken seed by seed.
+        Trials with the same seed start alike, so the differences are taken seed by seed.
         """
-        first = [line for line in self.lines if line.name == self.lines[0].name]
-        others = [line for line in self.lines if line.name not in (self.lines[0].name, *BASELINES)]
-        for ours in first:
-            for other in others:
-                if all(ours.values.get(path, value) == value for path, value in other.values.items()):
-                    seeds = [seed for seed in ours.records if seed in other.records]
-                    pair = [replace(own, records={s: own.records[s] for s in seeds}) for own in (ours, other)]
-                    each = {name: [values_of(own, name) for own in pair] for name in self.measures}
-                    found = {
-                        name: [a - b for a, b in zip(*both, strict=False)] for name, both in each.items()
-                    }
-                    if any(found.values()):
-                        yield ours, other, found
+        trained = [line for line in self.lines if line.name not in BASELINES]
+        whole = [line for line in trained if line.values.get(ABLATION, NOTHING) == NOTHING]
+        first = [line for line in whole if line.name == trained[0].name]
+        pairs = [(ours, other) for ours in first for other in whole if other.name != ours.name]
+        changed = [line for line in trained if line.values.get(ABLATION, NOTHING) != NOTHING]
+        pairs += [(ours, other) for ours in changed for other in whole if other.name == ours.name]
+        for ours, other in pairs:
+            if all(
+                path == ABLATION or ours.values.get(path, own) == own for path, own in other.values.items()
+            ):
+                seeds = [seed for seed in ours.records if seed in other.records]
+                a, b = (replace(own, records={s: own.records[s] for s in seeds}) for own in (ours, other))
+                found = {name: list(map(sub, own.of(a), own.of(b))) for name, own in self.known.items()}
+                if any(found.values()):
+                    yield Lead(ours, other, found)
 
-    def cells_of_leads(self) -> list[list[str]]:
-        """Return the heading and the rows of the `leads` as text; nothing if there are none."""
-        shown = [name for name in self.measures if name != "effective_rank"]
-        rows = []
-        for ours, other, found in self.leads():
-            values = {**other.values, **ours.values}
+    def _cells_of_leads(self, leads: Sequence[Lead], measures: Mapping[str, Measure]) -> list[list[str]]:
+        rows = [["difference", *self.axes, "seeds", *(own.title for own in measures.values())]]
+        for ours, other, found in leads:
+            values, is_ablated = {**other.values, **ours.values}, ours.name == other.name
             rows.append([
-                f"{title_of(ours)} minus {title_of(other)}",
+                f"{'changed' if is_ablated else title_of(ours)} minus {title_of(other)}",
                 *(text_of(values[path]) if path in values else "-" for path in self.axes),
                 str(max(map(len, found.values()))),
-                *(_cell(found[name], MEASURES[name], "+") for name in shown),
+                *(_cell(found[name], own, "+") for name, own in measures.items()),
             ])  # fmt: skip
-        return rows and [
-            ["difference", *self.axes, "seeds", *(MEASURES[name].title for name in shown)],
-            *rows,
-        ]
+        return rows
 
     def legend(self) -> str:
         """Return the sentences that say what the numbers are."""
@@ -165,6 +168,16 @@ class Table:
         if {"quality", "solved_quality"} & {*self.measures}:
             said += " The images have no labels, so the quality of the features stands in for an accuracy."
         said += " The rank is the effective rank of the features."
+        if any(FEW in name for name in self.further.keys() & self.measures.keys()):
+            said += f" A number or share of labels is that of a linear probe, drawn {DRAWS} times."
+        if any(OVER_FOLDS in name for name in self.measures):
+            said += (
+                " Over folds, all labelled images are scored, also any that the training had without labels."
+            )
+        if len({line.passes for line in self.lines if line.passes is not None}) > 1:
+            said += (
+                " The passes through the encoders are the cost of an image in a step; a whole image counts 1."
+            )
         return " ".join([said, *about_solved(self.lines), *_about_untrained(self.lines)])
 
     def rows(self) -> list[dict[str, Any]]:
@@ -175,7 +188,8 @@ class Table:
                 "values": dict(line.values),
                 "seeds": list(line.records),
                 "missing": line.missing,
-                **{name: _summary(values_of(line, name)) for name in MEASURES},
+                "passes": line.passes,
+                **{name: _summary(own.of(line)) for name, own in (MEASURES | self.known).items()},
             }
             for line in self.lines
         ]
@@ -196,11 +210,30 @@ class Table:
         """Return the columns of ``table.csv``: for each measure the mean, the deviation and the interval."""
         rows = self.rows()
         columns = self._labels(self.lines) | {"seeds": [len(line.records) for line in self.lines]}
-        for name in MEASURES:
-            for part in ("mean", "std", "low", "high") if any(row[name] for row in rows) else ():
+        for name in self.known:
+            for part in ("mean", "std", "low", "high"):
                 column = name if part == "mean" else f"{name}_{part}"
                 columns[column] = [row[name] and row[name][part] for row in rows]
-        return columns
+        passes = [line.passes for line in self.lines]
+        return columns | ({"passes": passes} if any(passes) else {})
+
+    def curves(self) -> dict[str, list[Any]]:
+        """Return the columns of ``curves.csv``: the `CURVES` at each evaluation of each trial."""
+        points = [
+            (line, seed, record.result.series, at)
+            for line in self.lines
+            for seed, record in line.records.items()
+            for at in range(len(record.result.series.get("step", ())))
+        ]
+        names = {"epoch": "epoch", "step": "step", **CURVES}
+        return {
+            **self._labels([line for line, *_ in points]),
+            "seed": [seed for _, seed, *_ in points],
+            **{
+                column: [series[name][at] if name in series else None for *_, series, at in points]
+                for column, name in names.items()
+            },
+        }
 
     def trials(self, store: TrialStore, folder: Path) -> dict[str, list[Any]]:
         """Return the columns of ``trials.csv``: every number of every trial, and its run below ``folder``."""
@@ -219,15 +252,18 @@ class Table:
     def write(self, folder: Path, store: TrialStore, notes: Sequence[str]) -> dict[str, str]:
         """Write the tables into a folder that holds the store, and return the kind of each -> its path."""
         names = {"csv": "table.csv", "markdown": "table.md", "latex": "table.tex", "trials": "trials.csv"}
-        paths = {kind: folder / name for kind, name in names.items()}
-        tables, said = list(filter(None, [self.cells(), self.cells_of_leads()])), [self.legend(), *notes]
+        paths = {kind: folder / name for kind, name in (names | {"curves": "curves.csv"}).items()}
+        tables, said = self.printed(), [self.legend(), *notes]
         texts = 1 + len(self.axes)
-        write_text(paths["markdown"], "\n".join([*(markdown(own, texts) for own in tables), _plain(said)]))
+        write_text(
+            paths["markdown"], "\n".join([*(markdown(own, texts) for own in tables), paragraphs(said)])
+        )
         comments = "".join(
             f"% {' '.join(line.split())}\n" for line in [r"Needs \usepackage{booktabs}.", *said]
         )
         write_text(paths["latex"], comments + "\n".join(latex(own, texts) for own in tables))
-        for kind, columns in (("csv", self.columns()), ("trials", self.trials(store, folder))):
+        as_csv = {"csv": self.columns(), "trials": self.trials(store, folder), "curves": self.curves()}
+        for kind, columns in as_csv.items():
             with whole_file(paths[kind]) as temporary:
                 write_table(temporary, columns)
         return {kind: str(path) for kind, path in paths.items()}
@@ -286,7 +322,7 @@ def unscored(lines: Sequence[Line]) -> list[str]:
     """Return a sentence about the lines that are known only with their solved layer."""
     solved = [line for line in lines if line.numbers(f"{SOLVED}knn", f"{SOLVED}quality")]
     names = [
-        title_of(line) for line in solved if not line.numbers("knn", "quality") and not _has_diverged(line)
+        title_of(line) for line in solved if not line.numbers("knn", "quality") and not line.has_diverged
     ]
     if not names:
         return []
@@ -309,51 +345,6 @@ def cautions(lines: Sequence[Line], read: dict[str, Any]) -> list[str]:
     if "knn_balanced" in scored:
         sentences.insert(0, "The classes are uneven, so the accuracies are balanced: each counts the same.")
     return sentences
-
-
-def markdown(rows: Sequence[Sequence[str]], texts: int) -> str:
-    r"""Return a heading and rows as a table. The first ``texts`` columns hold text, the others numbers.
-
-    >>> print(markdown([["method", "kNN"], ["a|b", "1 ± 2"]], 1), end="")
-    | method | kNN |
-    |---|---:|
-    | a\|b | 1 ± 2 |
-    """
-    head, *body = (f"| {' | '.join(map(_escaped, row))} |\n" for row in rows)
-    return "".join([head, "|---" * texts + "|---:" * (len(rows[0]) - texts) + "|\n", *body])
-
-
-def latex(rows: Sequence[Sequence[str]], texts: int) -> str:
-    """Return the same as `markdown` as a ``tabular`` with the rules of booktabs."""
-    head, *body = (
-        " & ".join(_in_latex(cell, is_text=not at or column < texts) for column, cell in enumerate(row))
-        + r" \\"
-        for at, row in enumerate(rows)
-    )
-    begin = r"\begin{tabular}{" + "l" * texts + "r" * (len(rows[0]) - texts) + "}"
-    return "\n".join([begin, r"\toprule", head, r"\midrule", *body, r"\bottomrule", r"\end{tabular}", ""])
-
-
-_LATEX = str.maketrans(
-    {sign: f"\\{sign}" for sign in "&%$#_{}"}
-    | {"\\": r"\textbackslash{}", "~": r"\textasciitilde{}", "^": r"\textasciicircum{}", "|": r"\textbar{}"}
-    | {"<": r"\textless{}", ">": r"\textgreater{}", "[": "{[}", "*": "{*}", "\n": " "}
-)
-
-
-def _in_latex(cell: str, is_text: bool) -> str:
-    if cell == "-":
-        return "--"
-    return cell.translate(_LATEX) if is_text or " of " in cell else "$" + cell.replace("±", r"\pm") + "$"
-
-
-def _escaped(text: str) -> str:
-    """Escape what Markdown would interpret. An underscore within a word means nothing."""
-    return re.sub(r"[\\|*`<\[$~&]|(?<![^\W_])_|_(?![^\W_])", r"\\\g<0>", " ".join(text.split()))
-
-
-def _plain(sentences: Sequence[str]) -> str:
-    return "\n\n".join(map(_escaped, sentences)) + "\n"
 
 
 def _cell(values: Sequence[float], measure: Measure, sign: str = "") -> str:

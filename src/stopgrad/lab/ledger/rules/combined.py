@@ -145,7 +145,8 @@ class All(DecisionRule):
                 UNDECIDED: "gave no decision",
                 CONDITIONAL: "needed a condition",
             }
-            why = f"{len(deciding)} of {len(verdicts)} checks {verb[outcome]}: {'; '.join(deciding)}"
+            reasons = "; ".join(dict.fromkeys(deciding))
+            why = f"{len(deciding)} of {len(verdicts)} checks {verb[outcome]}: {reasons}"
         parts = [
             {"rule": str(rule), **vars(verdict)} for rule, verdict in zip(self.rules, verdicts, strict=True)
         ]
