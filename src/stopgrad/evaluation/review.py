@@ -24,6 +24,7 @@ from stopgrad.evaluation.knn import knn_hits
 from stopgrad.evaluation.linear import few_labels, untuned_hits
 from stopgrad.evaluation.measures import Embedder
 from stopgrad.evaluation.probes import PIXELS_TRIED, Probed, figures_from, fit_probes
+from stopgrad.evaluation.shares import ALONE
 from stopgrad.networks.encoders import Encoder
 
 DRAWS = 5
@@ -273,7 +274,7 @@ def probe_with_copies(
     scores = {RUN: review.scores(own, device, label_matrix)}
     quick = replace(review, settings=settings.but(raw=False))
     scores |= {name: quick.scores(one, device) for name, one in zip(others, vectors, strict=True)}
-    plain = Probed.of(pixels[:3], review.dataset, settings, device, most=PIXELS_TRIED)
+    plain = Probed.of(pixels[:3], review.dataset, settings, device, ALONE, PIXELS_TRIED)
     found = {
         **scores[RUN].figures,
         "copies": plain and plain.copies(review.dataset, device),

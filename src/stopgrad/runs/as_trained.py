@@ -31,7 +31,7 @@ def is_solved(folder: RunFolder, step: int) -> bool:
 def as_trained(encoder: Encoder, folder: RunFolder) -> Encoder | None:
     """Return the encoder of a run's last checkpoint with the last layer that it had in the last step.
 
-    None if that layer is lost: releases up to 0.6 did not keep one that was trained.
+    None if that layer is lost: releases up to 0.7 did not keep one that was trained.
     """
     if encoder.settings.last_layer != "solved":
         return encoder
