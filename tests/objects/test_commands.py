@@ -8,6 +8,7 @@ from xml.etree import ElementTree
 import numpy as np
 import pytest
 import tifffile
+from PIL import Image
 
 import stopgrad as sg
 from stopgrad.cli.classified import lines_of
@@ -225,11 +226,13 @@ WRITTEN = {
     ),
     "f0.txt": (
         lambda: yolo(BOXES),
-        lambda text: [("blue", "red")[int(line[0])] for line in text.splitlines()],
+        lambda text: [{"4": "blue", "5": "red"}[line[0]] for line in text.splitlines()],
     ),
     "f0.png.geojson": (
         lambda: qupath(BOXES),
-        lambda text: [one["properties"]["classification"]["name"] for one in json.loads(text)["features"]],
+        lambda text: [
+            one["properties"]["classification"]["name"] for one in json.loads(text)["features"][:-1]
+        ],
     ),
 }
 
@@ -244,6 +247,14 @@ def test_classes_are_written_in_the_format_that_came_in(run, name):
     assert not list(written.parent.glob("*.tif"))
     with pytest.raises(UsageError, match="would replace the files of --objects"):
         sg.classify(run, "classes.csv", objects=written, labels="labels.csv", quiet=True)
+
+
+def test_the_class_image_of_a_turned_photograph_fits_its_mask(run):
+    (tags := Image.Exif())[274] = 6
+    Image.fromarray(field("f5")).save("fields/f5.png", exif=tags)
+    sg.classify(run, "classes.csv", quiet=True)
+    classes = [1 + (kind_at("f5", x, y) == "red") for x, y in CENTRES]
+    np.testing.assert_array_equal(tifffile.imread("classes-objects/f5.png_classes.tif"), mask(classes))
 
 
 def test_a_table_of_objects_is_not_replaced(run):

@@ -203,7 +203,7 @@ def test_objects_at_the_edge_and_large_ones_stay_in_the_middle():
 def test_points_keep_the_users_ids():
     rows = [
         ("ObjectNumber", "FileName_DNA", "Location_Center_X", "Location_Center_Y"),
-        ("a7", "f0.png", 45.6, 15.2),
+        ("a7", "f0.png", 44.6, 15.2),
         ("b", "f0.png", 15, 15),
     ]
     loaded = found(write_rows("t.csv", rows))
@@ -296,7 +296,7 @@ BAD = {
     "line 2: YOLO": lambda: text("bad/f0.txt", "0 .5 .5 .1 .1\n0 30 30 10 10\n"),
     "no valid XML": lambda: text("bad/f0.xml", "<annotation>"),
     "is for 10x10": lambda: Path(voc(BOXES, (10, 10))).rename("bad/f0.xml"),
-    "neither COCO nor GeoJSON": lambda: text("bad/a.json", [{"image_id": 1, "bbox": [1, 2, 3, 4]}]),
+    "neither COCO nor GeoJSON": lambda: text("bad/a.json", {"bbox": [1, 2, 3, 4]}),
     "names none of the images": lambda: Path(coco([], file_name="g.png")).rename("bad/a.json"),
     "no valid GeoJSON": lambda: text("bad/f0.geojson", "[1]"),
     "no headings for positions": lambda: text("bad/f0.csv", "file,size\nf0.png,3\n"),

@@ -1,6 +1,7 @@
-"""The sheet of images and views, which a run draws before it trains."""
+"""The sheet of images and views, and the marked fields, which a run draws before it trains."""
 
 import base64
+from pathlib import Path
 
 from stopgrad.report.page import section
 from stopgrad.stored.run import Run
@@ -8,13 +9,23 @@ from stopgrad.stored.run import Run
 TITLE = "What the encoder sees"
 SAYS = "First row: training images as they were read. Second and third row: two random views of each."
 BANDS = " The bands are mixed into false colours. The other rows show the bands of the first image."
+MARKED = "Some fields, with the objects as they were read. Each yellow mark should lie on its object."
 
 
 def sheet(run: Run) -> tuple[str, ...]:
-    """Return the section with the sheet, or nothing for a run without one."""
-    if not run.folder.sheet.is_file():
-        return ()
+    """Return the sections with those of the pictures that the run has."""
     bands = (run.settings.get("data") or {}).get("channels") not in (None, 1, 3)
-    content = base64.b64encode(run.folder.sheet.read_bytes()).decode("ascii")
-    image = f'<img class="sheet" src="data:image/png;base64,{content}" alt="Images and their views">'
-    return (section("sheet", TITLE, f"<p>{SAYS}{BANDS if bands else ''}</p>{image}"),)
+    pictures = (
+        ("marked", "Where the objects lie", MARKED, run.folder.marked_fields, "Fields with their objects"),
+        ("sheet", TITLE, SAYS + BANDS * bands, run.folder.sheet, "Images and their views"),
+    )
+    return tuple(
+        section(name, title, f"<p>{says}</p>{_image(file, shows)}")
+        for name, title, says, file, shows in pictures
+        if file.is_file()
+    )
+
+
+def _image(file: Path, shows: str) -> str:
+    content = base64.b64encode(file.read_bytes()).decode("ascii")
+    return f'<img class="sheet" src="data:image/png;base64,{content}" alt="{shows}">'

@@ -17,6 +17,7 @@ from stopgrad.data.describe import describe, with_crop_notes
 from stopgrad.data.files.caches.space import tables_folder
 from stopgrad.data.files.storage import is_folder
 from stopgrad.data.finding.data_names import folder_of, is_own, moved, moved_objects, path_of
+from stopgrad.data.objects.store import Objects
 from stopgrad.data.settings import RULES
 from stopgrad.data.sources import Dataset, DataSettings, load_all
 from stopgrad.data.sources.in_memory import has_given_labels
@@ -24,17 +25,23 @@ from stopgrad.data.splits.splits_file import Kept, keep_splits
 from stopgrad.diagnostics.doctor import FEWEST_IMAGES
 from stopgrad.errors import UsageError
 from stopgrad.migrations.series import as_first_stored
+from stopgrad.runs.marked_fields import draw_marked_fields
 from stopgrad.stored.run import RunFolder
 
 log = logging.getLogger(__name__)
 
 
 def store_splits(folder: RunFolder, dataset: Dataset, settings: DataSettings) -> None:
-    """Write the splits of a run that has none yet. Call it before the settings are written."""
+    """Write the splits of a new run, and draw its objects. Call it before the settings are written."""
     if not (folder.config.exists() and folder.splits.exists()):
         keep_splits(folder.splits, dataset.partition, settings.workers)
         if settings.labels and Path(settings.labels).parent == tables_folder():
             shutil.copyfile(settings.labels, folder.given_labels)
+        if isinstance(objects := dataset.train.store, Objects) and dataset.train.reading is not None:
+            draw_marked_fields(objects, dataset.train.reading, folder.marked_fields)
+            with display() as shown:
+                if shown.visible:
+                    shown.note(f"check that the marks lie on the objects in {folder.marked_fields}")
 
 
 def what_was_read(dataset: Dataset, fit: Fit = "squeeze") -> dict[str, Any] | None:

@@ -77,6 +77,7 @@ class RunFolder:
     teacher_run = _Inside("teacher")
     small_run = _Inside("small-network")
     sheet = _Inside("views.png")
+    marked_fields = _Inside("objects.png")
     report = _Inside("report.html")
     not_classes = _Inside("subfolders-are-not-classes.txt")
     tensorboard = _Inside("tensorboard")

@@ -69,7 +69,7 @@ def find_folder(settings: DataSettings) -> Found:
     )
     sources = None
     if settings.objects and images:
-        sources = sources_in(settings.objects, index.store, _rows(images).tolist())
+        sources = sources_in(settings, index.store, _rows(images).tolist())
         index, images, skipped = _without_sources(sources, index, images, skipped)
     if settings.layout == "auto":
         layout = layout_beside_batches(images, settings.batch_level)

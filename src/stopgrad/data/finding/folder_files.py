@@ -45,6 +45,8 @@ SYSTEM = frozenset(
 )  # fmt: skip
 #: a file that marks class folders which lie inside the folder of their images
 NO_INPUT = ".stopgrad-no-input"
+_PICTURES = ("views.png", "objects.png")
+"""Those that a run draws."""
 _OF_A_RUN = ("config.yaml", "train.log")
 _TABLES = frozenset({".csv", ".tsv", ".jsonl", *workbook.SUFFIXES})
 
@@ -101,7 +103,7 @@ def list_files(root: Path, every: bool) -> tuple[FileList, list[Skipped], tuple[
         if sum(entry.name in _OF_A_RUN for entry in entries) == 2:  # a run
             if folder and not every:
                 continue
-            entries = [entry for entry in entries if entry.name != "views.png"]
+            entries = [entry for entry in entries if entry.name not in _PICTURES]
         for entry in entries:
             if _is_hidden(entry.name):
                 continue
@@ -182,7 +184,7 @@ def _visible(paths: Texts, every: bool) -> Iterator[tuple[int, str]]:
 
     for row, path in enumerate(paths):
         folder, _, name = path.rpartition("/")
-        if is_entered(folder) and not _is_hidden(name) and not (name == "views.png" and folder in runs):
+        if is_entered(folder) and not _is_hidden(name) and not (name in _PICTURES and folder in runs):
             yield row, path
 
 

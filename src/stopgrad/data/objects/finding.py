@@ -2,19 +2,20 @@
 
 import math
 from collections.abc import Mapping
-from pathlib import Path, PureWindowsPath
+from pathlib import PureWindowsPath
 
 import numpy as np
 
-from stopgrad._utils.progress import call_images, phase
+from stopgrad._utils.progress import call_images
 from stopgrad.data.decoding.decode import UnreadableImage
-from stopgrad.data.files.caches.file_checks import Checks, read_cache, write_cache
-from stopgrad.data.files.storage import exact_stamp, resolved
+from stopgrad.data.files.caches.file_checks import Checks
 from stopgrad.data.finding.folder_index import FolderIndex, kept_by_command
-from stopgrad.data.objects.formats import geojson, masks
+from stopgrad.data.objects.checks import checked
+from stopgrad.data.objects.formats import tables
 from stopgrad.data.objects.outlines import Outlines
 from stopgrad.data.objects.pairing import Sources
-from stopgrad.data.objects.scenes import Scenes
+from stopgrad.data.objects.reading import read_marks
+from stopgrad.data.objects.scenes import Marks, Scenes
 from stopgrad.data.objects.store import Objects
 from stopgrad.data.settings import DataSettings
 from stopgrad.data.skipped import Skipped
@@ -23,7 +24,7 @@ from stopgrad.data.tiles.cutting import grounds_of
 from stopgrad.data.tiles.scan import paths_of
 from stopgrad.data.tiles.scene import Scene, version_of
 from stopgrad.data.usual_names import counted, some
-from stopgrad.errors import ReadFailure, UsageError
+from stopgrad.errors import UsageError
 
 NEAR, FAR, WIDE = 2, 5, 96
 """A window is at least NEAR times as large as the usual object. It grows up to FAR times, as long as it has
@@ -44,14 +45,22 @@ def find_objects(
     if settings.pillow_only:
         raise UsageError("--objects: a run from before version 0.3 (data.decoder=1) takes none; adapt again")
     scenes, skipped = _scenes(index, sources, settings)
-    kept, key = kept_by_command(), ("objects", str(index.store.root), settings.objects, *scenes.grounds)
+    kept, key = (
+        kept_by_command(),
+        ("objects", str(index.store.root), settings.objects, scenes.rules, *scenes.grounds),
+    )
     if key not in kept:
-        kept[key] = _read(sources, scenes), sorted(set(scenes.unknown))
-    found, unknown = kept[key]
+        marks = read_marks(sources.format, scenes)
+        said = checked(marks, scenes, may_be_centres=sources.format is tables)
+        kept[key] = marks, sorted(set(scenes.unknown)), [*said, *_of_earlier_run(scenes)]
+    marks, unknown, said = kept[key]
+    found = {scene: own.outlines for scene, own in marks.items()}
     distinct = {scene: _in_order(own) for scene, own in sorted(found.items()) if len(own.names)}
     if not distinct:
         why = "all lie outside their images" if any(own.outside for own in found.values()) else "it has none"
+        why = "; ".join(_other_shapes(marks, scenes)) or why
         raise UsageError(f"--objects {settings.objects}: no object in these images; {why}")
+    scenes.turned.update({scene: own.orientation for scene, own in marks.items()})
     objects = Objects(scenes, sources, distinct, settings.window or _window(distinct, scenes))
     call_images("object")
     forms, sides = index.checks.forms.copy(), np.full(len(objects), objects.size)
@@ -60,7 +69,7 @@ def find_objects(
     checks.forms, checks.groups = forms[objects.scene], index.checks.groups[objects.scene]
     names = [PureWindowsPath(name).name for name in unknown]  # the report may be mailed
     notes = [f"--objects also names {counted(len(unknown), 'other image')}: {some(names)}"] if unknown else []
-    return objects, checks, skipped, [*notes, *_notes(found, distinct, scenes)]
+    return objects, checks, skipped, [*notes, *said, *_notes(marks, distinct, scenes)]
 
 
 def _scenes(index: FolderIndex, sources: Sources, settings: DataSettings) -> tuple[Scenes, list[Skipped]]:
@@ -76,48 +85,7 @@ def _scenes(index: FolderIndex, sources: Sources, settings: DataSettings) -> tup
         except UnreadableImage as error:
             skipped.append(Skipped(files.name(row), str(error)))
             del grounds[row]
-    return Scenes(files, grounds, sides, settings), skipped
-
-
-def _read(sources: Sources, scenes: Scenes) -> dict[int, Outlines]:
-    """Return the objects of each scene that a file is about."""
-    found, told_by = dict[int, Outlines](), dict[int, Path]()
-    with phase("Reading the objects", len(sources.files), kept=False) as going:
-        for file, paired in sources.files.items():
-            own = _of_file(file, paired, sources, scenes) if paired < 0 or paired in scenes.grounds else {}
-            for scene in own:
-                if told_by.setdefault(scene, file) != file:
-                    name = scenes.files.name(scene)
-                    raise UsageError(f"--objects: {told_by[scene]} and {file} both have {name}; name one")
-            found |= own
-            going.advance()
-    try:
-        if not found:
-            raise UsageError(f"names none of the images, such as {scenes.files.name(sources.scenes[0])}")
-        if sources.format is masks:
-            masks.check_numbered(found)
-    except UsageError as error:
-        raise UsageError(f"--objects {scenes.settings.objects}: {error}") from error
-    return found
-
-
-def _of_file(file: Path, scene: int, sources: Sources, scenes: Scenes) -> dict[int, Outlines]:
-    """Read one file. The user's cache keeps what is slow to read, and is about one scene."""
-    is_kept = sources.format in (masks, geojson)
-    try:
-        key, stamp = str(resolved(file)), f"{exact_stamp(file)} {scenes.sides[scene]}"
-        if is_kept and str((known := read_cache("objects", key)).pop("version", "")) == stamp:
-            names, boxes, counts, runs, outside = (known[name] for name in Outlines._fields)
-            return {scene: Outlines(names, boxes, counts, runs, int(outside))}
-        found: dict[int, Outlines] = sources.format.read(file, scenes, scene)
-    except ReadFailure:
-        raise
-    except (UsageError, PermissionError, FileNotFoundError) as error:
-        raise UsageError(f"{file}: {getattr(error, 'strerror', error)}") from error
-    if is_kept:
-        columns = {name: np.asarray(value) for name, value in found[scene]._asdict().items()}
-        write_cache("objects", key, columns | {"version": np.array(stamp)})
-    return found
+    return Scenes(files, grounds, sides, index.checks.forms, settings, sources.place, sources.files), skipped
 
 
 def _in_order(outlines: Outlines) -> Outlines:
@@ -141,8 +109,29 @@ def _window(found: Mapping[int, Outlines], scenes: Scenes) -> int:
     return min(max(8 * math.ceil(side / 8), SMALLEST), 8192)
 
 
-def _notes(found: Mapping[int, Outlines], used: Mapping[int, Outlines], scenes: Scenes) -> list[str]:
-    name, notes = scenes.files.name, []
+def _of_earlier_run(scenes: Scenes) -> list[str]:
+    if not scenes.misread:
+        return []
+    return [
+        f"this run reads {' and '.join(sorted(scenes.misread))} as its release did, which may be wrong; its "
+        "labels belong to these objects, so it keeps them; a new run reads the files correctly"
+    ]
+
+
+def _other_shapes(marks: Mapping[int, Marks], scenes: Scenes) -> list[str]:
+    """Count the shapes that are no objects, for each reason."""
+    notes = []
+    for why in dict.fromkeys(why for own in marks.values() for why in own.left_out):
+        counts = {
+            scenes.files.name(at): own.left_out[why] for at, own in marks.items() if why in own.left_out
+        }
+        notes.append(f"left out: {counted(sum(counts.values()), 'mark')} {why}, in {some(counts)}")
+    return notes
+
+
+def _notes(marks: Mapping[int, Marks], used: Mapping[int, Outlines], scenes: Scenes) -> list[str]:
+    name, notes = scenes.files.name, _other_shapes(marks, scenes)
+    found = {scene: own.outlines for scene, own in marks.items()}
     kinds = {
         "not found in --objects": [at for at in scenes.grounds if at not in found],
         "without any object": [at for at in found if at not in used],

@@ -4,6 +4,7 @@ import os
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path, PurePosixPath
 from types import ModuleType
 from typing import NamedTuple
@@ -14,16 +15,23 @@ from stopgrad.data.files.stores import Files
 from stopgrad.data.finding.folder_files import NO_INPUT
 from stopgrad.data.labels.folders.folder_layout import is_called_mask
 from stopgrad.data.labels.shapes.vector_files import is_vector_file
-from stopgrad.data.objects.formats import coco, geojson, masks, tables, voc, yolo
+from stopgrad.data.labels.tables.spreadsheet import read_bytes
+from stopgrad.data.objects.formats import coco, cvat, geojson, labelme, masks, rois, tables, voc, yolo
+from stopgrad.data.objects.scenes import as_before_upload
+from stopgrad.data.settings import DataSettings
 from stopgrad.data.tiles.scan import paths_of
 from stopgrad.data.usual_names import composed, some
 from stopgrad.errors import UsageError
 
-FORMATS = (masks, geojson, voc, yolo, coco, tables)
+FORMATS = (masks, geojson, voc, yolo, coco, labelme, cvat, rois, tables)
 """If a folder has several kinds of files for its images, the first of these is read."""
+_FIRST_FORMATS = (masks, geojson, voc, yolo, coco, tables, labelme, cvat, rois)
+"""The same for ``data.position_rules=1``."""
 NO_SCENE = -1
+_SPLITS = ("train", "training", "val", "valid", "validation", "test", "testing")
 _ENDING = re.compile(
-    r"[-_. ]+(cp_masks|masks?|labels?|seg|segmentation|gt|objects|detections|annotations?|boxes|points)$"
+    r"[-_. ]+(cp_masks|masks?|labels?|seg|segmentation|gt|objects|detections|annotations?|boxes|points|rois?|"
+    r"roiset)$"
 )
 _WORDS = re.compile(r"(?=[-_. ][^\W\d_]{3,}([-_. ]+[^\W\d_]+)*$)")
 """The places where a further ending may begin, such as ``_nuclei``. A number would name another image."""
@@ -38,30 +46,35 @@ class Sources(NamedTuple):
     scenes: list[int]
 
 
-def sources_in(named: str, files: Files, rows: Sequence[int]) -> Sources:
+def sources_in(settings: DataSettings, files: Files, rows: Sequence[int]) -> Sources:
     """Find the files of the objects for the images ``rows``, some of which may be their masks.
 
     Raises:
         UsageError: if there are none, or it is not clear which image one belongs to.
     """
+    named, is_first = settings.objects or "", settings.position_rules == 1
     if is_url(named):
         raise UsageError("--objects: must be on this machine; copy these files, the images may stay")
     if not (place := Path(os.path.expanduser(named))).exists():
         raise UsageError(f"--objects {named}: no such file or folder")
+    if place.suffix.lower() in yolo.DATA_SETS and place.is_file():
+        return _of_data_set(place, files, rows)
     found = defaultdict[ModuleType, list[Path]](list)
     for file in _files_in(place):
         if kind := _format_of(file):
             found[kind].append(file)
     own = {row: _real(files.open(row)) for row in rows}
-    for kind in (kind for kind in FORMATS if kind in found):
+    for kind in (kind for kind in (_FIRST_FORMATS if is_first else FORMATS) if kind in found):
         if kind is masks:
             channels = {_real(path) for row in rows for path in paths_of(files, row)[1:]}
             listed = [file for file in found[kind] if not channels or _real(file) not in channels]
             listed, scenes = _masks_and_scenes(listed, own, _real(place), _real(files.place))
         else:
             listed, scenes = found[kind], list(rows)
-        paired = _paired(listed, files, scenes)
-        if place.is_file() and not paired and scenes:
+        paired = {} if kind is cvat else _paired(listed, place, files, scenes, is_first)
+        if kind is cvat:
+            paired = dict.fromkeys(listed, NO_SCENE)
+        elif place.is_file() and not paired and scenes:
             if len(scenes) == 1 or kind in (coco, tables, yolo):
                 kind = tables if kind is yolo and len(scenes) > 1 else kind
                 paired = {place: scenes[0] if len(scenes) == 1 else NO_SCENE}
@@ -69,11 +82,23 @@ def sources_in(named: str, files: Files, rows: Sequence[int]) -> Sources:
             paired = dict.fromkeys(listed, NO_SCENE)
         if paired:
             return Sources(kind, place, paired, scenes)
-    example = PurePosixPath(files.name(rows[0])).stem
+    example = PurePosixPath(_names_of(files, rows[0])[-1]).stem
     raise UsageError(
         f"--objects {named}: found no objects for these images; name a table or a COCO file, or a folder "
-        f"with a file for each image, such as {example}_masks.png, {example}.txt, .xml or .geojson"
+        f"with a file for each image, such as {example}_masks.png, .txt, .xml, .json, .zip or .geojson"
     )
+
+
+def _of_data_set(description: Path, files: Files, rows: Sequence[int]) -> Sources:
+    """Find YOLO's files as Ultralytics does: with labels/ in place of the last images/ of each path."""
+    paired = {}
+    for row in rows:
+        above, images, below = Path(os.path.abspath(files.open(row))).as_posix().rpartition("/images/")
+        if (file := Path(f"{above}/labels/{below}" if images else below).with_suffix(".txt")).is_file():
+            paired[file] = row
+    if not paired:
+        raise UsageError(f"--objects {description}: found no labels/ beside the images/; name that folder")
+    return Sources(yolo, Path(os.path.commonpath([file.parent for file in paired])), paired, list(rows))
 
 
 def _files_in(place: Path) -> Iterator[Path]:
@@ -87,9 +112,16 @@ def _files_in(place: Path) -> Iterator[Path]:
 
 
 def _format_of(file: Path) -> ModuleType | None:
-    if (suffix := file.suffix.lower()) in coco.SUFFIXES and is_vector_file(file):
-        return geojson
-    return next((kind for kind in FORMATS if suffix in kind.SUFFIXES), None)
+    kind = next((kind for kind in FORMATS if file.name.lower().endswith(kind.SUFFIXES)), None)
+    with suppress(UsageError, OSError):  # that is reported if the file is needed
+        if kind is coco and re.search(rb'"imagePath"\s*:', read_bytes(file)):
+            return labelme
+        if kind is coco and is_vector_file(file):
+            return geojson
+        if kind is voc:
+            with file.open("rb") as stream:
+                return cvat if re.search(rb"<annotations[\s>]", stream.read(512)) else voc
+    return kind
 
 
 def _real(path: str | Path) -> Path:
@@ -113,8 +145,13 @@ def _masks_and_scenes(
     return readable or listed, [row for row in images if row not in inside]
 
 
-def _paired(found: Sequence[Path], files: Files, scenes: Sequence[int]) -> dict[Path, int]:
-    """Pair files with scenes by their names, and if these repeat, by their folders."""
+def _paired(
+    found: Sequence[Path], place: Path, files: Files, scenes: Sequence[int], is_first: bool
+) -> dict[Path, int]:
+    """Pair files with scenes by their names, and if these repeat, by their folders.
+
+    A scene may get one mask in several formats. ``is_first`` stands for ``data.position_rules=1``.
+    """
     by_name, by_start = defaultdict[str, set[int]](set), defaultdict[str, set[int]](set)
     for scene in scenes:
         for name in map(_plain, _names_of(files, scene)):
@@ -123,14 +160,18 @@ def _paired(found: Sequence[Path], files: Files, scenes: Sequence[int]) -> dict[
                 by_name[one].add(scene)
             by_start[re.sub(r"[-_. ][^\W\d_]+$", "", stem)].add(scene)
     claims = defaultdict[int, list[tuple[tuple[int, int], Path]]](list)
+    folders = _Folders(place, found, [files.open(scene) for scene in scenes])
     for file in found:
-        stem = _plain(file.stem)
+        stem = _plain(_stem_of(file))
+        stem = stem if stem in by_name else re.sub(r"^(roiset|results)[-_ ]+", "", as_before_upload(stem))
         bare = _ENDING.sub("", stem)
         shorter = [by_name.get(stem[: end.start()]) for end in _WORDS.finditer(stem)]
         ways = [by_name.get(stem) or by_name.get(bare), by_start.get(bare), *reversed(shorter)]
         if (way := next((number for number, own in enumerate(ways) if own), None)) is None:
             continue
-        ranked = sorted((_likeness(file, files.open(scene)), scene) for scene in ways[way] or ())
+        own = [at for at in ways[way] or () if is_first or not folders.contradict(file, files.open(at))]
+        if not (ranked := sorted((_likeness(file, files.open(scene)), scene) for scene in own)):
+            continue
         if len(ranked) > 1 and ranked[-1][0] == ranked[-2][0]:
             raise UsageError(
                 f"{file}: may belong to {files.name(ranked[-2][1])} or to {files.name(ranked[-1][1])}; give "
@@ -138,14 +179,51 @@ def _paired(found: Sequence[Path], files: Files, scenes: Sequence[int]) -> dict[
             )
         claims[ranked[-1][1]].append(((-min(way, 2), ranked[-1][0]), file))
     paired = {}
-    for scene, own in sorted(claims.items()):
-        if len(best := [file for rank, file in own if rank == max(own)[0]]) > 1:
+    for scene, rivals in sorted(claims.items()):
+        best = [file for rank, file in rivals if rank == max(rivals)[0]]
+        if best[1:] and not (
+            len({one.with_suffix("") for one in best}) == 1 and _format_of(best[0]) is masks
+        ):
             raise UsageError(
                 f"--objects: {files.name(scene)} has several files ({some(map(str, best))}); name a folder "
                 "that has only one kind"
             )
-        paired[best[0]] = scene
+        paired |= dict.fromkeys(best, scene)
     return paired
+
+
+def _stem_of(file: Path) -> str:
+    """Return the name without its suffix. With its usual name, a set of ROIs is known by its folder."""
+    stem = Path(file.name.removesuffix(".gz")).stem
+    return Path(os.path.abspath(file)).parent.name if stem == "RoiSet" else stem
+
+
+class _Folders:
+    """The subfolders by which files and images are divided alike, such as train and val, or wells."""
+
+    def __init__(self, place: Path, found: Sequence[Path], images: Sequence[str]) -> None:
+        self._place = Path(os.path.abspath(place))
+        self._below = [defaultdict[Path, set[str]](set), defaultdict[Path, set[str]](set)]
+        for below, paths in zip(self._below, (found, images), strict=True):
+            for folder in {Path(os.path.abspath(path)).parent for path in paths}:
+                for one in (folder, *folder.parents):
+                    below[one.parent].add(_plain(one.name))
+        self._known: dict[tuple[Path, Path], bool] = {}
+
+    def contradict(self, file: Path, image: str) -> bool:
+        """Whether one lies in a folder that the other is not in, beside a folder that the other is in."""
+        key = Path(os.path.abspath(file)).parent, Path(os.path.abspath(image)).parent
+        if key not in self._known:
+            own = [[one for one in (a, *a.parents) if not b.is_relative_to(one)] for a, b in (key, key[::-1])]
+            names = [{_plain(one.name) for one in folders} for folders in own]
+            below_place = {_plain(one.name) for one in own[0] if one.parent.is_relative_to(self._place)}
+            splits = [{name[:3] for name in among if name in _SPLITS} for among in (below_place, names[1])]
+            self._known[key] = (all(splits) and splits[0] != splits[1]) or any(
+                _plain(one.name) not in theirs and below[one.parent] & (theirs - ours)
+                for folders, below, ours, theirs in zip(own, self._below, names, names[::-1], strict=True)
+                for one in folders[:-1]
+            )
+        return self._known[key]
 
 
 def _names_of(files: Files, scene: int) -> list[str]:

@@ -35,7 +35,7 @@ DRIVERS = {
 """GDAL is told the format, because some of those that it would guess refer to other files or to servers."""
 _TIE_POINTS, _TRANSFORMATION = 33922, 34264
 _METRES = {"nm": 1e-9, "mm": 1e-3} | dict.fromkeys(("µm", "μm", "um", "micron", "microns", "\\u00B5m"), 1e-6)
-_CENTIMETRE = 3
+_CENTIMETRE, _SCREEN = 3, 72
 _COARSEST_SLIDE = 2e-5
 """A resolution tag with larger pixels than this is meant for a printer."""
 _OF_SCANNERS = {"svs", "ndpi", "scn", "bif", "qpi", "philips"}
@@ -53,6 +53,9 @@ class Ground:
         is_slide: whether it is a slide scan, on which white is bare glass.
         is_mapped: whether it has map coordinates. ``transform`` lacks them if rasterio is not installed.
         is_result: whether it is a map that `stopgrad classify` wrote.
+        orientation: the tag by which a TIFF is turned.
+        calibration: the width and the height of a pixel in the unit in which ImageJ measures, and the pixel
+            at which it begins to count.
     """
 
     transform: Any = None
@@ -62,6 +65,8 @@ class Ground:
     is_slide: bool = False
     is_mapped: bool = False
     is_result: bool = False
+    orientation: int = 1
+    calibration: tuple[float, ...] | None = None
 
     def on_map(self, pixels: Points, crs: str | None = None) -> Points:
         """Return the map coordinates of pixels, by default in the scene's own reference system."""
@@ -198,7 +203,22 @@ def _of_tiff(page: Any) -> Ground:
         is_slide=bool(_OF_SCANNERS & page.flags) or (pixel_size is not None and page.is_tiled),
         is_mapped=is_mapped,
         is_result=page.software == SOFTWARE,
+        orientation=int(tag) if (tag := page.tags.valueof(ORIENTATION)) in range(1, 9) else 1,
+        calibration=_calibration(page, pixel_size),
     )
+
+
+def _calibration(page: Any, pixel_size: float | None) -> tuple[float, ...] | None:
+    """ImageJ keeps the unit of its own files and of scans, and gives microns for those of microscopes."""
+    with suppress(ValueError, TypeError, ZeroDivisionError):
+        own = page.parent.imagej_metadata if page.parent.is_imagej else None
+        if not own and pixel_size and (pixel_size <= _METRES["um"] or page.resolutionunit != _CENTIMETRE):
+            return pixel_size / _METRES["um"], pixel_size / _METRES["um"], 0, 0
+        across, down = (1 / side for side in page.resolution)
+        is_stated = "unit" in own if own else page.resolutionunit > 1 and round(1 / across) != _SCREEN
+        if is_stated and (across, down) != (1, 1) and 0 < across * down < math.inf:
+            return across, down, *(float((own or {}).get(name, 0)) for name in ("xorigin", "yorigin"))
+    return None
 
 
 def _size_under_microscope(page: Any) -> float:

@@ -60,10 +60,10 @@ def npy_windows(file: IO[bytes]) -> Windows | None:
     return Windows(height, width, form, _Uncompressed(file, file.tell(), dtype, shape, axes))
 
 
-def tiff_windows(file: IO[bytes]) -> Windows | None:
+def tiff_windows(file: IO[bytes], shown: bool = True) -> Windows | None:
     """Read the header of a TIFF, of a pyramid that of its full size; None if it must be decoded whole."""
     with tiff.image_series(file) as (found, others):
-        series = [tiff.Series(file, one) for one in found]
+        series = [tiff.Series(file, one, shown) for one in found]
         main = series[0]
         series = [one for one in series if one.form == main.form]
         each = [own for one in series if (own := _of_series(one)) is not None]

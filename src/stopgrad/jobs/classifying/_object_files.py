@@ -9,7 +9,8 @@ import numpy as np
 
 from stopgrad.data.files.storage import Place, check_writable, relative, resolved
 from stopgrad.data.finding.folder_files import NO_INPUT
-from stopgrad.data.objects.formats import masks, tables, yolo
+from stopgrad.data.objects.formats import masks, tables
+from stopgrad.data.objects.scenes import Classes
 from stopgrad.data.objects.store import Objects
 from stopgrad.data.sources import Part
 from stopgrad.errors import UsageError
@@ -49,7 +50,7 @@ def write_objects(
     if isinstance(objects, Objects) and colours and objects.sources.format is not tables:
         if isinstance(folder, Path):
             results.sidecar(folder / NO_INPUT, b"")
-        for name, write in _files(objects, part, columns, colours):
+        for name, write in _files(objects, part, columns, colours, folder):
             results.write(folder / name, write)
         kind = "as class images" if objects.sources.format is masks else "in the format of --objects"
         notes.append(f"the classes are also in {folder}, {kind}")
@@ -57,7 +58,11 @@ def write_objects(
 
 
 def _files(
-    objects: Objects, part: Part, columns: Mapping[str, Sequence[Any]], colours: Mapping[str, str]
+    objects: Objects,
+    part: Part,
+    columns: Mapping[str, Sequence[Any]],
+    colours: Mapping[str, str],
+    folder: Place,
 ) -> Iterator[tuple[str, Writer]]:
     """Yield the path of each file below the folder, and the function that writes it."""
     sources, rows = objects.sources, np.fromiter(map(part.row, range(len(part))), np.int64)
@@ -66,7 +71,9 @@ def _files(
         palette, value_of = [colours[name] for name in names], {name: at for at, name in enumerate(names, 1)}
         for scene, own in by_scene(objects, rows):
             values, sides = [value_of[columns["class"][at]] for at in own], objects.sides[scene].tolist()
-            write = partial(masks.write, objects.outlines(rows[own]), values, sides, palette)
+            tag = objects.scenes.turned[scene]  # it is undone, so that the result fits the mask
+            outlines = objects.outlines(rows[own]).turned({6: 8, 8: 6}.get(tag, tag), *sides)
+            write = partial(masks.write, outlines, values, sides[:: -1 if tag > 4 else 1], palette)
             yield f"{objects.files.paths[scene]}_classes.tif", write
         legend: dict[str, Sequence[object]] = {"value": list(value_of.values()), "class": names}
         yield "classes.csv", partial(write_table, columns=legend)
@@ -76,16 +83,13 @@ def _files(
         for scene, row in zip(objects.scene[rows].tolist(), rows.tolist(), strict=True)
     )
     classes = dict(zip(keys, zip(columns["class"], columns["confidence"], strict=True), strict=True))
-    for file, scene in sources.files.items():
-        name = file.relative_to(sources.place).as_posix() if file != sources.place else file.name
-        if scene < 0 or scene in objects.scenes.grounds:
-            yield name, _of_text(sources.format.rewritten(file, objects.scenes, scene, classes, names))
-    if sources.format is yolo:
-        yield "classes.txt", _of_text("".join(f"{name}\n" for name in names))
+    place, sorted_colours = (
+        folder if isinstance(folder, Path) else None,
+        {name: colours[name] for name in names},
+    )
+    for name, content in sources.format.written(objects.scenes, Classes(classes, sorted_colours, place)):
+        yield name, partial(_write_bytes, content)
 
 
-def _of_text(text: str) -> Writer:
-    def write(path: Path) -> None:
-        path.write_bytes(text.encode("utf-8", "backslashreplace"))
-
-    return write
+def _write_bytes(content: bytes, path: Path) -> None:
+    path.write_bytes(content)

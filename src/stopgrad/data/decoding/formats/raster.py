@@ -90,7 +90,7 @@ class Form(NamedTuple):
 
 @cache
 def library(name: str) -> Any:
-    """Import tifffile or imagecodecs, which takes too long for every start."""
+    """Import the library of a format, such as tifffile, which takes too long for every start."""
     # without a handler, its remarks on odd metadata would be printed for every file in every epoch
     logging.getLogger(name).addHandler(logging.NullHandler())
     return import_module(name)

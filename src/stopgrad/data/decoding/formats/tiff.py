@@ -65,6 +65,13 @@ def image_series(file: IO[bytes]) -> Iterator[tuple[list[Any], int]]:
             return
 
 
+def has_lookup_table(file: IO[bytes]) -> bool:
+    """Whether the numbers of a file are shown in other colours, or inverted."""
+    with image_series(file) as (series, _):
+        page = series[0].keyframe
+        return page.photometric in (_PALETTE, _WHITE_IS_ZERO) and page.bitspersample >= 8
+
+
 def stacked(form: Form, count: int) -> Form:
     """Return the form of ``count`` series that are joined as frames."""
     grey = form.bands == form.frames == 1 and not form.alpha
@@ -105,9 +112,9 @@ def _together(series: list[Raster]) -> Raster:
 
 
 class Series:
-    """Pages of one size and number type that form an array."""
+    """Pages of one size and number type that form an array. A lookup table is applied if ``shown``."""
 
-    def __init__(self, file: IO[bytes], series: Any) -> None:
+    def __init__(self, file: IO[bytes], series: Any, shown: bool = True) -> None:
         self.file, self.series = file, series
         self.page = page = self.series.keyframe
         self.shape, self.axes = self.series.shape, self.series.axes
@@ -117,6 +124,8 @@ class Series:
         self.colours = page.photometric
         if self.colours == _PALETTE and (self.bands > page.samplesperpixel or page.colormap is None):
             self.colours = _GREY  # a microscope's table for display
+        if not shown and self.colours in (_PALETTE, _WHITE_IS_ZERO):
+            self.colours = _GREY
         self.orientation = page.tags.valueof(ORIENTATION)
         self.on_its_side = self.orientation in (5, 6, 7, 8)
         self.sides = (self.width, self.height) if self.on_its_side else (self.height, self.width)

@@ -9,6 +9,7 @@ import numpy as np
 
 from stopgrad._utils.extras import require
 from stopgrad.data.labels.label_kinds import parsed_numbers
+from stopgrad.data.labels.shapes.programs import IMAGEJ, Columns, program_columns
 from stopgrad.data.tiles._ground import LONGITUDE_LATITUDE, Ground, Points, gdal_errors, with_gdal
 from stopgrad.data.usual_names import some
 from stopgrad.errors import UsageError
@@ -32,6 +33,8 @@ _SYSTEMS = {"m": OF_SCENE, "deg": LONGITUDE_LATITUDE, "°": LONGITUDE_LATITUDE} 
 )
 _SIZE = {"width": "width|w", "height": "height|h"}
 _POINT = {"x": "x", "y": "y"}
+_CORNER = {"x": "bx|left|xmin|minx|b?boxx", "y": "by|top|ymin|miny|b?boxy", **_SIZE}
+"""Beside these, a plain x and y are the centre."""
 _FORMS: tuple[tuple[dict[str, str], str | None, bool], ...] = (
     # the headings of each role, their reference system, and whether they may describe a whole scene instead
     ({"wkt": "wkt|geometry|geom|wktgeom"}, None, False),
@@ -45,6 +48,7 @@ _FORMS: tuple[tuple[dict[str, str], str | None, bool], ...] = (
         None,
         False,
     ),
+    (_CORNER, None, False),
     ({"x": "x|bx|left|xmin", "y": "y|by|top|ymin", **_SIZE}, None, False),
     (_POINT, None, False),
     ({"x": "col|column", "y": "row"}, PIXELS, True),
@@ -69,11 +73,15 @@ class Grounded(Protocol):
 
 
 class Positions(NamedTuple):
-    """The column and the heading of each role, and the reference system if the headings tell it."""
+    """The column and the heading of each role, and the reference system if the headings tell it.
+
+    ``known`` is given for the table of a program whose conventions are known.
+    """
 
     places: dict[str, int]
     titles: dict[str, str]
     system: str | None
+    known: Columns | None = None
 
 
 class Shape(NamedTuple):
@@ -91,17 +99,24 @@ class Shape(NamedTuple):
 
 
 def find_positions(
-    headings: Mapping[int, tuple[str, str]], row_for_each_scene: bool, only_points: bool = False
+    headings: Mapping[int, tuple[str, str]],
+    row_for_each_scene: bool,
+    only_points: bool = False,
+    header: Sequence[str] | None = None,
 ) -> Positions | None:
     """Find positions among some columns, of which ``headings`` has the title as written and simplified.
 
     In a table with one row for each scene, a latitude or the row of a well says where the scene was taken.
+    The whole ``header`` shows which program wrote the table. None stands for ``data.position_rules=1``.
 
     Raises:
         UsageError: if they have a unit that cannot be converted.
     """
+    if header and (known := program_columns(header)) and headings.keys() >= set(known.places.values()):
+        titles = {role: header[at] for role, at in known.places.items()}
+        return Positions(known.places, titles, None if known.program == IMAGEJ else PIXELS, known)
     for roles, system, may_describe_scene in _FORMS:
-        if only_points and roles is not _POINT:
+        if (only_points and roles is not _POINT) or (roles is _CORNER and header is None):
             continue
         found = {role: best for role, names in roles.items() if (best := _column(names, headings))}
         if len(found) < len(roles) or (may_describe_scene and row_for_each_scene):
@@ -138,6 +153,7 @@ def read_shapes(
     """Return the shape of each row, and a note on how they were read; `UsageError` if that is unclear."""
     geometries: Sequence[object]
     points: list[tuple[float, ...] | None] = [None] * len(lines)
+    unit = None
     if "wkt" in cells:
         shapely = require("shapely", "geo")
         geometries = shapely.from_wkt(cells["wkt"], on_invalid="fix")
@@ -147,8 +163,12 @@ def read_shapes(
     else:
         numbers = _numbers(cells, lines)
         system = positions.system or _guessed_system(numbers[:, :2], scenes, tiles)
-        if system in (PIXELS, MICRONS):
+        if positions.known is None and system in (PIXELS, MICRONS):
             _refuse_ambiguous(cells, numbers, lines, tiles)
+        elif positions.known is not None and system == PIXELS:
+            numbers = numbers + positions.known.shift
+            if positions.system is None and (pixels := _uncalibrated(numbers, scenes, tiles)) is not None:
+                numbers, unit = pixels, "lengths in the unit of each image, as ImageJ measures them"
         if "width" in cells:
             points = list(map(tuple, numbers[:, :2].tolist()))
             numbers = _boxes(numbers, positions, system, tiles.sides[list(scenes), ::-1])
@@ -160,7 +180,20 @@ def read_shapes(
     ]
     *first, last = positions.titles.values()
     what = f"{', '.join(first)} and {last}" if first else "the coordinates"
-    return shapes, f"{what} are read as {_IN_WORDS.get(system) or some([system])}"
+    return shapes, f"{what} are read as {unit or _IN_WORDS.get(system) or some([system])}"
+
+
+def _uncalibrated(numbers: Points, scenes: Sequence[int], tiles: Grounded) -> Points | None:
+    """Return ImageJ's measurements in pixels; None if they are pixels, as when the scale was removed."""
+    if ANY_SCENE in scenes or not any(tiles.grounds[scene].calibration for scene in set(scenes)):
+        return None
+    size, origin = np.hsplit(np.array([tiles.grounds[at].calibration or (1, 1, 0, 0) for at in scenes]), 2)
+    if numbers.size > 4 and not (numbers % 1).any() and (size % 1).any():
+        return None
+    pixels = numbers / np.tile(size, numbers.shape[1] // 2)
+    pixels[:, :2] += origin
+    sides = tiles.sides[list(scenes), ::-1] + 1
+    return None if (pixels[:, :2] > sides).any() and (numbers[:, :2] <= sides).all() else pixels
 
 
 def _numbers(cells: Mapping[str, Sequence[str]], lines: Sequence[int]) -> Points:
@@ -192,7 +225,8 @@ def _refuse_ambiguous(
     broken = [(line, cell) for line, cell in every if re.search("[.,]", cell)]
     if broken and all(_THOUSANDS.fullmatch(cell) for _, cell in broken):
         thousands = [int(re.sub("[.,]", "", cell)) for _, cell in broken]
-        if np.median(thousands) <= tiles.sides.max() or 2 * len(broken) <= len(every):
+        is_rounded = any(len(own) > 2 and all(map(_THOUSANDS.fullmatch, own)) for own in cells.values())
+        if np.median(thousands) <= tiles.sides.max() or (2 * len(broken) <= len(every) and not is_rounded):
             line, cell = broken[0]
             raise UsageError(f"line {line}: '{cell}' is ambiguous; write x and y without points or commas")
     if (numbers % 1).any() and np.abs(numbers).max() <= 1:

@@ -26,6 +26,8 @@ _NUMBERING = re.compile(r"(ogc|orig)?f?id|objectid\d?|gid|cat")
 _SIZES = re.compile(r"(shape)?(area|leng(th)?|perimeter)")
 PREDICTED = "predicted: {}"
 """The name of a tile that `stopgrad classify` wrote for QuPath, which exports it again with annotations."""
+MARK = "stopgrad"
+"""The entry of the metadata that has this text instead, if the user has named the object."""
 AS_WRITTEN = "predicted"
 """The attribute that repeats the class of a tile on a map, so that a correction can be recognised."""
 _UNCHANGED = "not used: {} whose class is still the predicted one"
@@ -138,6 +140,14 @@ def qupath_class(predicted: str, **more: Any) -> dict[str, Any]:
     return {"classification": named | more, "name": PREDICTED.format(": ".join(names))}
 
 
+def qupath_class_name(given: Any) -> Any:
+    """Return the name of a ``classification``. QuPath shows a class within another as "Tumor: Positive"."""
+    if not isinstance(given, dict):
+        return given
+    parts = given.get("names") or [qupath_class_name(given.get("parentClass")), given.get("name")]
+    return ": ".join(filter(None, parts))
+
+
 def _code_of(name: str) -> str:
     """Return the code for a name such as urn:ogc:def:crs:EPSG::3857, or for its form as a URL."""
     if name.endswith("CRS84"):
@@ -172,17 +182,11 @@ def _of_gis(geometries: Any, columns: dict[str, Any], system: str | None) -> Lay
 
 
 def _of_qupath(geometries: Any, attributes: list[dict[str, Any]], settings: DataSettings) -> Layer:
-    """Return QuPath's objects. It shows a class within another as "Tumor: Positive"."""
-
-    def name_of(given: Any) -> Any:
-        if not isinstance(given, dict):
-            return given
-        parts = given.get("names") or [name_of(given.get("parentClass")), given.get("name")]
-        return ": ".join(filter(None, parts))
-
-    classes = [name_of(one.get("classification")) for one in attributes]
+    """Return QuPath's objects."""
+    classes = [qupath_class_name(one.get("classification")) for one in attributes]
     names = [one.get("name") for one in attributes]
-    predicted = [at for at, name in enumerate(names) if name == PREDICTED.format(classes[at])]
+    marks = [(one.get("name"), (one.get("metadata") or {}).get(MARK)) for one in attributes]
+    predicted = [at for at, own in enumerate(marks) if PREDICTED.format(classes[at]) in own]
     for at in predicted:
         classes[at] = names[at] = None
     notes = [_UNCHANGED.format(counted(len(predicted), "tile"))] if predicted else []

@@ -404,7 +404,8 @@ class _SearchWithNames(_RoleSearch):
             if not self.settings.label_boxes:
                 self.positions = find_positions(headings, one_each, only_points=True)
             if self.positions is None and (self.settings.label_boxes or not self._labels_scenes(named)):
-                self.positions = find_positions(headings, one_each)
+                header = self.titles if self.settings.position_rules > 1 else None
+                self.positions = find_positions(headings, one_each, header=header)
         except UsageError:
             if not any(map(is_region, cells)):
                 raise

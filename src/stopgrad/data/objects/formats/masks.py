@@ -1,28 +1,30 @@
 """Label images, in which each object has a number of its own and 0 is the background."""
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 import numpy as np
 
 from stopgrad.data.decoding.decode import UnreadableImage, decoding
 from stopgrad.data.decoding.failures import watched
+from stopgrad.data.decoding.formats import tiff
 from stopgrad.data.decoding.formats.pillow import pillow
 from stopgrad.data.decoding.formats.raster import Values, library
-from stopgrad.data.objects.outlines import Outlines, painted, runs_in, spans
-from stopgrad.data.objects.scenes import Scenes
+from stopgrad.data.objects.formats._numbering import NUMBERED, without_others
+from stopgrad.data.objects.outlines import Outlines, runs_in, spans
+from stopgrad.data.objects.scenes import Marks, Scenes
 from stopgrad.data.tiles._ground import SOFTWARE
 from stopgrad.data.tiles.scene import version_of, windows_of
+from stopgrad.data.tiles.windows import tiff_windows
 from stopgrad.errors import UsageError
 
 SUFFIXES = (".png", ".tif", ".tiff", ".npy")
 OF_CELLPOSE = "_seg.npy"
-_AT_ONCE, _TILE, _LOOKED_AT = 1 << 23, 256, 32
-"""Pixels that are read at once, the side of a written tile, and the objects whose pieces are counted."""
-_NUMBERED = "each object needs a whole number of its own, and the background 0"
+_AT_ONCE, _TILE = 1 << 23, 256
+"""Pixels that are read at once, and the side of a written tile."""
 
 
-def read(file: Path, scenes: Scenes, scene: int) -> dict[int, Outlines]:
+def read(file: Path, scenes: Scenes, scene: int) -> dict[int, Marks]:
     """Read a mask strip by strip, so it may be as large as a slide."""
     if is_pickle(file):
         raise UsageError(
@@ -30,8 +32,10 @@ def read(file: Path, scenes: Scenes, scene: int) -> dict[int, Outlines]:
         )
     ids, runs = [], []
     try:
-        height, width, rows_of = _opened(str(file))
-        scenes.check_size(scene, height, width)
+        height, width, rows_of = _opened(str(file), scenes)
+        is_turned = file.stem.endswith("_cp_masks") and scenes.orientation(scene) > 1  # Cellpose ignores EXIF
+        upright = False if is_turned and not scenes.as_before("Cellpose's masks of turned images") else None
+        canvas = scenes.canvas(scene, (height, width), upright)
         for top in range(0, height, step := max(1, _AT_ONCE // width)):
             own, found = runs_in(_one_band(rows_of(range(top, min(top + step, height)))))
             found[:, 0] += top
@@ -39,7 +43,8 @@ def read(file: Path, scenes: Scenes, scene: int) -> dict[int, Outlines]:
             runs.append(found)
     except UnreadableImage as error:
         raise UsageError(str(error)) from error
-    return {scene: Outlines.of_runs(_drained(ids), _drained(runs))}
+    outlines = Outlines.of_runs(_drained(ids), _drained(runs))
+    return {scene: canvas.of(*without_others(outlines, file, height, width, scenes))}
 
 
 def _drained(strips: list[Values]) -> Values:
@@ -57,13 +62,20 @@ def is_pickle(file: Path) -> bool:
         return b"'|O'" in stream.read(256)
 
 
-def _opened(path: str) -> tuple[int, int, Callable[[range], Values]]:
+def _opened(path: str, scenes: Scenes) -> tuple[int, int, Callable[[range], Values]]:
     """Return height and width, and a function that reads some rows as (C, H, W)."""
     if path.lower().endswith(".png"):  # the colours of a palette are not the ids
         with decoding(path), watched(path) as file, pillow().open(file, formats=["PNG"]) as image:
             bands = np.atleast_3d(np.asarray(image)).transpose(2, 0, 1)
         return *bands.shape[1:], lambda rows: bands[: 3 if len(bands) > 2 else 1, rows.start : rows.stop]
     windows = windows_of(path, version_of(path))
+    with decoding(path), watched(path) as file:
+        if file.read(4) in tiff.MAGIC and tiff.has_lookup_table(file):
+            windows = (
+                windows
+                if scenes.as_before("masks with a lookup table")
+                else tiff_windows(file, False) or windows
+            )
     if windows.form.frames > 1:
         raise UsageError(f"has {windows.form.frames} slices or pages, but a mask must have one")
 
@@ -76,32 +88,15 @@ def _opened(path: str) -> tuple[int, int, Callable[[range], Values]]:
 
 def _one_band(values: Values) -> Values:
     if len(values) > 1 and (values != values[0]).any():
-        raise UsageError(f"has {len(values)} colours or bands, but a mask must have one; {_NUMBERED}")
+        raise UsageError(f"has {len(values)} colours or bands, but a mask must have one; {NUMBERED}")
     return np.asarray(values[0])
 
 
 def _whole(ids: Values) -> Values:
-    if (is_wrong := ~np.isfinite(ids) | (ids < 0) | (ids != np.round(ids))).any():
-        raise UsageError(f"has the value {ids[is_wrong][0]:g}; {_NUMBERED}")
+    is_huge = ids.dtype.kind == "f" and ids.astype(np.float64) >= 2.0**63
+    if (is_wrong := ~np.isfinite(ids) | (ids < 0) | (ids != np.round(ids)) | is_huge).any():
+        raise UsageError(f"has the value {ids[is_wrong][0]:g}; {NUMBERED}")
     return ids if ids.dtype.kind in "iu" else ids.astype(np.int64)
-
-
-def check_numbered(found: Mapping[int, Outlines]) -> None:
-    """Raise `UsageError` if most objects are in several pieces, as in a mask of classes or of yes and no."""
-    from scipy.ndimage import label  # here, because it would delay every command
-
-    filled = [own for own in found.values() if len(own.names)]
-    pieces = []
-    for own in filled[:: 1 + len(filled) // _LOOKED_AT]:
-        for row in range(0, len(own.names), 1 + len(own.names) * min(len(filled), _LOOKED_AT) // _LOOKED_AT):
-            one = own.take(np.array([row]))
-            left, top, right, bottom = one.boxes[0].tolist()
-            pieces.append(label(painted(one.runs, bottom - top, right - left), np.ones((3, 3)))[1])
-    if pieces and np.median(pieces) >= 2:
-        raise UsageError(
-            f"most numbers mark several separate pieces, as classes would; {_NUMBERED} "
-            "(scipy.ndimage.label does this)"
-        )
 
 
 def write(
