@@ -135,8 +135,8 @@ class DataSettings(Reading):
     """For photographs that their EXIF tag turns: whether the objects were marked in the upright image, or in
     the pixels as they are stored. null goes by the size that their file states, or else by its program."""
     position_rules: Literal[1, 2] = 2
-    """Version of the rules that read objects and tables of positions. Runs of earlier releases have 1, so that
-    they keep their objects and labels."""
+    """Version of the rules that read objects and tables of positions. Runs of earlier releases have 1, so
+    that they keep their objects and labels."""
     window: int | None = Field(default=None, ge=8, le=8192)
     """The side in pixels of the square around each object that the encoder sees. null chooses it by the size
     of the objects."""

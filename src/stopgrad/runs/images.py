@@ -37,8 +37,8 @@ def store_splits(folder: RunFolder, dataset: Dataset, settings: DataSettings) ->
         keep_splits(folder.splits, dataset.partition, settings.workers)
         if settings.labels and Path(settings.labels).parent == tables_folder():
             shutil.copyfile(settings.labels, folder.given_labels)
-        if isinstance(objects := dataset.train.store, Objects) and dataset.train.reading is not None:
-            draw_marked_fields(objects, dataset.train.reading, folder.marked_fields)
+        if dataset.partition is not None and isinstance(objects := dataset.partition.store, Objects):
+            draw_marked_fields(objects, with_changes(settings, dataset.decided).reading, folder.marked_fields)
             with display() as shown:
                 if shown.visible:
                     shown.note(f"check that the marks lie on the objects in {folder.marked_fields}")
