@@ -194,6 +194,16 @@ def test_a_mask_whose_numbers_are_not_one_object_each_is_refused(says):
     assert len(found("masks", check_objects=False).images) == len(np.unique(MASKS[says]()[MASKS[says]() > 0]))
 
 
+def test_masks_of_a_few_classes_are_refused_although_most_are_in_one_piece():
+    write_study(3)
+    for at, numbers in enumerate(([15, 15, 5], [9, 18, 18], [6, 7])):
+        save(f"masks/f{at}_cp_masks.png", mask(numbers, radius=12))
+    with pytest.raises(UsageError, match="as classes would"):
+        found("masks")
+    save("masks/f0_cp_masks.png", mask([2, 2, 1], radius=12))  # an object that is partly hidden
+    assert len(found("masks").images) == 6
+
+
 def test_single_faults_of_a_mask_are_left_out_and_near_pieces_stay():
     save("fields/f0.png", field("f0"))
     values = many(200)

@@ -23,8 +23,8 @@ _CORNER, _CHANCE = 0.8, 1e-6
 """Marks crowd if they span at most this share of both sides, and chance would hardly ever do so."""
 _FEWEST, _ENOUGH, _SCENES, _VALUES, _SIDE = 24, 100, 6, 50_000_000, 1024
 """For a look at the pixels: least and enough marks, and limits for scenes, their values and their sides."""
-_POOR, _GOOD = 0.65, 0.9
-"""The shares of marks that stand out, if misplaced and if right. Chance gives about a half."""
+_POOR, _GOOD, _BETTER = 0.65, 0.75, 0.25
+"""The shares of marks that stand out, if misplaced and if right, and the least gap. Chance gives 0.5."""
 _UNTURNED = (
     "were drawn without the turn that the EXIF tag asks for; if so, add --set data.objects_upright=false"
 )
@@ -129,7 +129,10 @@ def _off_target(marks: Mapping[int, Marks], scenes: Scenes, may_be_centres: bool
         ):
             break
     shares = {cause: float(np.mean(own)) for cause, own in hits.items() if len(own) >= _FEWEST}
-    if shares.get("", 1) > _POOR or shares[best := max(shares, key=shares.__getitem__)] < _GOOD:
+    if shares.get("", 1) > _POOR:
+        return None
+    best = max(shares, key=shares.__getitem__)
+    if shares[best] < max(shares[""] + _BETTER, _GOOD, 0.5 + 2 / len(hits[best]) ** 0.5):  # 4 standard errors
         return None
     return f"the marks miss what the images show, and would meet it if read otherwise; they probably {best}"
 

@@ -36,7 +36,7 @@ def read_marks(kind: ModuleType, scenes: Scenes) -> dict[int, Marks]:
             example = scenes.files.name(next(iter(scenes.grounds), 0))
             raise UsageError(f"names none of the images, such as {example}")
         if kind is masks and scenes.settings.check_objects:
-            check_pieces([own.outlines for own in found.values()])
+            check_pieces([own.outlines for own in found.values()], scenes)
     except UsageError as error:
         raise UsageError(f"--objects {scenes.settings.objects}: {error}") from error
     return _without_regions(found, scenes)

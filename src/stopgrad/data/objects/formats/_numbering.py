@@ -17,7 +17,9 @@ _VOID, _BELOW_VOID = 255, 100
 """Pascal VOC's value for pixels that do not count, and a limit for the numbers of the objects beside it."""
 _PIECE, _FEW = 0.1, 0.02
 """The least area of a piece beside the largest, and the share of scattered numbers that a mask may have."""
-_LOOKED_AT, _AT_ONCE = 32, 50_000
+_LOOKED_AT, _AT_ONCE, _CLASSES = 32, 50_000, 8
+"""Objects whose pieces are counted, those that are handled at once, and the most classes in one image."""
+_NOT_OBJECTS = "masks whose numbers are not one object each"
 
 
 def without_others(
@@ -47,7 +49,7 @@ def without_others(
         fault = (
             f"{count} several separate pieces far apart, as classes would (scipy.ndimage.label parts them)"
         )
-    if (fault or why_not.any()) and scenes.as_before("masks whose numbers are not one object each"):
+    if (fault or why_not.any()) and scenes.as_before(_NOT_OBJECTS):
         return outlines, []
     if fault:
         raise UsageError(f"{fault}; {NUMBERED}; {UNCHECKED}")
@@ -94,7 +96,7 @@ def _with_gap(owners: np.ndarray, low: np.ndarray, high: np.ndarray, areas: np.n
     return np.asarray(owners[1:][is_far])
 
 
-def check_pieces(found: Sequence[Outlines]) -> None:
+def check_pieces(found: Sequence[Outlines], scenes: Scenes) -> None:
     """Raise `UsageError` if most objects are in several pieces, as in masks of classes or of yes and no."""
     from scipy.ndimage import label  # here, because it would delay every command
 
@@ -105,8 +107,13 @@ def check_pieces(found: Sequence[Outlines]) -> None:
             one = own.take(np.array([row]))
             left, top, right, bottom = one.boxes[0].tolist()
             pieces.append(label(painted(one.runs, bottom - top, right - left), np.ones((3, 3)))[1])
-    if pieces and np.median(pieces) >= 2:
+    if not pieces:
+        return
+    # objects are counted from 1, whereas each image has only some of the classes
+    has_gaps = [len(own.names) <= _CLASSES and len(own.names) < int(own.names[-1]) < _VOID for own in filled]
+    seem_classes = len(filled) > 1 and all(has_gaps) and np.mean(np.array(pieces) > 1) >= 0.25
+    if np.median(pieces) >= 2 or (seem_classes and not scenes.as_before(_NOT_OBJECTS)):
         raise UsageError(
-            f"most numbers mark several separate pieces, as classes would; {NUMBERED} "
+            f"many numbers mark several separate pieces, as classes would; {NUMBERED} "
             f"(scipy.ndimage.label does this); {UNCHECKED}"
         )
