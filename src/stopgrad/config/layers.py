@@ -129,7 +129,10 @@ class Request:
             return True
         checked = layered(replace(self, facts=replace(self.facts, images=None)))
         chosen = {key: getattr(checked, key) for key in ("epochs", "view_size") if key in self.given}
-        return auto.learns_alone(self.facts, _work(self.given), checked.data.but(**found.decided), **chosen)
+        work = _work(self.given)
+        if checked.view_roles is not None:  # they get no teacher that would win a short run
+            work, chosen["epochs"] = max(work, auto.ALONE.work), None
+        return auto.learns_alone(self.facts, work, checked.data.but(**found.decided), **chosen)
 
     @property
     def needs_images(self) -> bool:

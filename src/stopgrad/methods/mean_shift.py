@@ -1,6 +1,6 @@
 """Mean shift: BYOL that pulls a strong view towards the nearest neighbours of a weak view's target.
 
-Source: Koohpayegani et al. 2021, section 3. With ``distance.blend=true`` it is MNN (Long et al. 2024).
+Source: Koohpayegani et al. 2021, section 3. With ``distance.blend=true`` it is MNN (Long et al. 2025).
 """
 
 from stopgrad.methods.method import Method

@@ -27,7 +27,7 @@ class Neighbours(Distance):
     current batch, so the first neighbour is the key itself, and ``count=1`` is BYOL's loss. Outside a
     training there is no queue, and the key is the only neighbour.
 
-    Source: Koohpayegani et al. 2021, section 3, Eq. 1; with ``blend``, the code of Long et al. 2024 (MNN).
+    Source: Koohpayegani et al. 2021, section 3, Eq. 1; with ``blend``, the code of Long et al. 2025 (MNN).
     """
 
     kind: Literal["neighbours"] = "neighbours"
