@@ -94,6 +94,8 @@ def read_start(settings: RunSettings, module: nn.Module | None = None) -> Start 
         start = replace(start, doubts=(*start.doubts, guessed_normalisation(source, data.mean, data.std)))
     if not start.projector or settings.target is None:
         return start
+    if settings.projector.kind != ("prototypes" if "prototypes" in start.projector else "mlp"):
+        return replace(start, projector={})
     if not _same(build_projector(settings.projector, encoder.width), start.projector):
         raise UsageError(
             f"{source}: its projector does not fit this run; remove the settings of the projector, "

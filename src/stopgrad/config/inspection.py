@@ -85,7 +85,9 @@ def inspect_weights(source: str, name: str | None) -> Weights:
         built = with_stem(EncoderSettings(**own["encoder"]), own["view_size"])
         name = name and completed(name, built.name)
         kept = {"name", "stem", "batch_norm", "resize"} if name in (None, built.name) else set()
-        projector = own["projector"] if own.get("projector", {}).get("kind") == "mlp" else None
+        projector = (
+            own["projector"] if own.get("projector", {}).get("kind") in ("mlp", "prototypes") else None
+        )
         return Weights(
             of_run=True,
             encoder=built.model_dump(include=kept),

@@ -92,6 +92,9 @@ class Request:
                 f"method: a name or an sg.Method is needed, got {shortened(method)}. "
                 f"Known: {', '.join(CATALOG)}"
             )
+        if (trained := facts.start and facts.start.projector) and _head(changes, method) != trained["kind"]:
+            del given["projector"]  # that of the earlier run is of another kind
+            given |= {"projector": changes["projector"]} if "projector" in changes else {}
         started = encoder.get("weights") is not None
         recipe = auto.recipe_for(str(changes.get("recipe", "auto")), method, _data(changes), started)
         if changes.get("recipe") == "paper" and not _complete(changes):
@@ -195,6 +198,11 @@ def _of_method(given: Nested, method: str) -> dict[str, Any]:
     return merge(usual, {name: given[name] for name in names & given.keys()})
 
 
+def _head(given: Nested, method: str) -> str:
+    """Return the kind of the projector."""
+    return str(section(_of_method(given, method), "projector").get("kind", "mlp"))
+
+
 def _has_mask(given: Nested, method: str) -> bool:
     roles = section(_of_method(given, method), "view_roles")
     return any(section(roles, name).get("mask") is not None for name in roles)
@@ -205,10 +213,9 @@ def _forms(request: Request) -> list[str]:
 
     A user's method gets those of ours that has the same needs.
     """
-    own = _of_method(request.given, request.method)
     likes = {
         "ijepa": _has_mask(request.given, request.method),
-        "dino": section(own, "projector").get("kind") == "prototypes",
+        "dino": _head(request.given, request.method) == "prototypes",
     }
     return (
         [name for name, is_like in likes.items() if is_like] if is_own(request.method) else [request.method]

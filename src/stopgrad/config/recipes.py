@@ -210,7 +210,21 @@ FOR_PHOTOGRAPHS = merge(_OWN_IMAGES, {
 # From trained weights. They spend ample work on larger images, and not on more epochs.
 FOR_WEIGHTS = merge(_OWN_IMAGES, {
     "optimizer": {"name": "adamw", "lr": 1e-4, "weight_decay": 0.05},
-    "methods": {"patches": _MILD, "distil": {"projector": {"hidden": ()}}},
+    "methods": {
+        "patches": _MILD,
+        "distil": {"projector": {"hidden": ()}},
+        # their heads begin at random, and must learn long before the encoder moves far
+        "dino": {
+            "view_roles": {"small": {"count": 2, "size": 0.6, "area": (0.15, 0.4)}},
+            "optimizer": {"projector_lr_scale": 30, "decay_all": False},
+            "batch_size": 32,
+        },
+        "ijepa": {
+            "predictor": {"transformer": {"width": 96, "depth": 2, "heads": 3}},
+            "optimizer": {"predictor": {"lr_scale": 100}, "decay_all": False},
+            "batch_size": 32,
+        },
+    },
     "rules": (
         _LARGER, _WATCHED, "view size", "batch size", "length", "moving average", "own teacher",
         # small batches give more steps in about the same time
@@ -245,15 +259,15 @@ FOR_SMALL_VIT: dict[str, Any] = {
     "encoder": {"name": small_vit(8, 96, 3), "positions": "sincos"},
     "projector": {"hidden": (256,), "out": 128},
     "predictor": {"mlp": {"hidden": 256}, "transformer": {"width": 48, "depth": 1, "heads": 2}},
-    "target": {"ema": {"tau": 0.99}},
-    "optimizer": {"name": "muon", "lr": 0.005, "momentum": 0.9, "weight_decay": 0.05, "decay_all": False},
+    "target": {"ema": {"tau": 0.97}},
+    "optimizer": {"name": "muon", "lr": 0.01, "momentum": 0.9, "weight_decay": 0.05, "decay_all": False},
     "schedule": {"warmup_epochs": 1},
     "epochs": 20,
     "batch_size": 64,
     "evaluation": {"images": 512, "labelled": 10_000, "raw": False},
     "length": {"images": 300_000, "fewest_epochs": 1, "warmups": 20, "evaluations": 10},
     "rules": (
-        ("ample work", {"batch_size": 256,
+        ("ample work", {"batch_size": 256, "target": {"ema": {"tau": 0.99}}, "optimizer": {"lr": 0.005},
                         "predictor": {"transformer": {"width": 96, "depth": 3, "heads": 3}}}),
         "vit", "length", "full batch", "shrinking",
     ),

@@ -255,7 +255,8 @@ class RunSettings(StoredSettings):
         method = self.full_method
         if not isinstance(method, Method) or not method.own_parts:
             return self
-        return self.but(**dict(method.without_own_parts()))
+        plain = method.without_own_parts()
+        return self.but(**{name: getattr(plain, name) for name in OPTIONS})
 
     @property
     def views_per_image(self) -> int:

@@ -146,7 +146,8 @@ def pretrain(
         module, model = template_of(model), name_of(model)
         for doubt in doubts_about(module):
             warnings.warn(doubt, stacklevel=3)
-    data, views, are_samples = own_inputs(data, settings.get("views"), module is not None)
+    views = settings.get("views", getattr(method, "views", None))
+    data, views, are_samples = own_inputs(data, views, module is not None)
     settings |= {} if views is None else {"views": views}
     data, labels = with_labels(data, labels, quiet, are_samples), None
     changes = with_own_code(typed := changes_of({**locals(), "fit": None}, settings))

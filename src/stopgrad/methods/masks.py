@@ -32,6 +32,10 @@ class Mask(Frozen):
     Source: Assran et al. 2023, section 3. Their code draws one size for the blocks of a batch, and cuts all
     contexts to the shortest one, which leaves a quarter of the patches on average (their Table 6). Here each
     block has the mean area and its own shape, and the context is drawn from the patches outside all blocks.
+
+    Examples:
+        >>> Mask(shape="scattered", count=1, area=0.75).seen
+        0.25
     """
 
     shape: Literal["blocks", "scattered"] = "blocks"

@@ -165,7 +165,8 @@ class Encoder(nn.Module):
     def adjust_initial_weights(self) -> None:
         """Apply the settings to weights that timm has just drawn."""
         self.reset_added_layer()
-        if self.settings.positions == "sincos" and tokens.is_vit(self.body):
+        is_new = not self.settings.name.startswith(MODULE)  # a user's network may have trained positions
+        if self.settings.positions == "sincos" and is_new and tokens.is_vit(self.body):
             tokens.set_sincos_positions(self.body)
         if self.settings.name not in RESNETS:
             return
