@@ -33,9 +33,9 @@ def runs(tmp_path_factory):
 
 
 def test_a_masked_run_opens_without_its_code_and_gives_the_mean_of_its_tokens(runs):
-    encoder, x = sg.load_encoder(runs / "masked"), torch.rand(3, 1, 16, 16)
+    encoder, x = sg.load_encoder(runs / "masked"), torch.rand(3, 1, 24, 24)
     vit, (_, mean, std, *_) = (
-        timm_model(VIT, 1, 16),
+        timm_model(VIT, 1, 24),
         (saved := load_checkpoint(RunFolder(runs / "masked").checkpoint))["data"],
     )
     vit.load_state_dict({key: saved["learner"][f"encoder.body.{key}"] for key in vit.state_dict()})
