@@ -24,6 +24,12 @@ from stopgrad.training.setup import build_trainer
 from stopgrad.training.trainer import Trainer
 
 METHODS = ("byol", "simsiam", "directpred", "isoloss", "raft")
+WITH_ROLES: dict[str, dict[str, Any]] = {
+    "dino": {"recipe": "small-vit"},
+    "ijepa": {"recipe": "small-vit"},
+    "mean-shift": {},
+}
+"""The methods whose views have roles. Two of them train a small ViT in place of any other network."""
 SMALL = {"encoder": {"name": "convnet-s", "last_layer": "trained"}, "view_scale": 1.0, "batch_size": 16}
 """What a rehearsal changes in every training."""
 
@@ -50,7 +56,10 @@ class Bench:
     def session(self, changes: dict[str, Any]) -> Session:
         """Return the objects of a run with these settings."""
         given = merge({"data": {"name": str(self.images)}, "device": self.device}, changes)
-        settings = complete(resolve(merge(given, SMALL) if self.rehearse else given))
+        given = merge(given, SMALL) if self.rehearse else given
+        if own := WITH_ROLES.get(given.get("method", "")):
+            given = {name: one for name, one in given.items() if name not in ("encoder", "projector")} | own
+        settings = complete(resolve(given))
         return Session.of(settings, launch(settings), self.dataset)
 
     def trainer(self, changes: dict[str, Any]) -> Trainer:

@@ -10,7 +10,7 @@ import torch
 from torch import Tensor
 
 from benchmarks.gpu import embed
-from benchmarks.gpu.bench import METHODS, Bench, Measurement, endless
+from benchmarks.gpu.bench import METHODS, WITH_ROLES, Bench, Measurement, endless
 from benchmarks.gpu.speed import RESNET
 from stopgrad.errors import UsageError
 from stopgrad.methods.catalog import CATALOG
@@ -67,7 +67,8 @@ def compared(bench: Bench, changes: dict[str, Any], **others: dict[str, Any]) ->
 
 def every_method(bench: Bench) -> dict[str, Any]:
     """Compare replayed steps of a small network with plain ones, and with those of the CPU."""
-    names = METHODS[:2] if bench.rehearse else [name for name in CATALOG if name not in ("distil", "patches")]
+    names = [name for name in CATALOG if name not in ("distil", "patches")]
+    names = [*METHODS[:2], *WITH_ROLES] if bench.rehearse else names
     others = {"from_eager": {"compile": "none"}, "from_cpu": {"compile": "none", "device": "cpu"}}
     cases, rows = VARIANTS | {name: {"method": name} for name in names}, {}
     for name in sorted(cases, key=lambda name: name == "wmse"):  # cuSOLVER might spoil the process
@@ -131,6 +132,6 @@ GROUPS = [
     [Measurement("frozen-networks", 40, lambda b: embed.check(b.images, b.work, b.device, b.rehearse))],
     *(
         [Measurement(f"compiled-{name}", 90, partial(compiled_step, name), name == "byol")]
-        for name in METHODS
+        for name in (*METHODS, *WITH_ROLES)
     ),
 ]

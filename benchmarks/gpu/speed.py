@@ -1,6 +1,7 @@
 """Stage 2: images per second with ResNet-18, beside lightly's example and a bare compiled loop.
 
-An image counts once, with its two views. All sides have the same network, batch and optimiser.
+DINO and I-JEPA have a small ViT instead. An image counts once, with all its views. All sides
+have the same network, batch and optimiser.
 """
 
 import copy
@@ -15,7 +16,7 @@ from torch import Tensor, nn
 from torch.nn.functional import cosine_similarity
 from torch.utils.data import DataLoader, Dataset, RandomSampler
 
-from benchmarks.gpu.bench import METHODS, Bench, Measurement, endless
+from benchmarks.gpu.bench import METHODS, WITH_ROLES, Bench, Measurement, endless
 from benchmarks.harness import processors
 
 RESNET = {"recipe": "cifar", "epochs": 100}
@@ -124,7 +125,7 @@ GROUPS = [
         *(
             Measurement(f"speed-{method}-{mode}", 20, partial(ours, method, mode), method == "byol")
             for mode in ("cuda-graphs", "reduce-overhead")
-            for method in METHODS
+            for method in (*METHODS, *WITH_ROLES)
         ),
         Measurement("speed-lightly", 20, partial(lightly, False)),
         Measurement("speed-lightly-tuned", 20, partial(lightly, True)),

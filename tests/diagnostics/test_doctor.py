@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from stopgrad.diagnostics import Reading, examine
-from stopgrad.diagnostics.diagnosis import VERDICTS
+from stopgrad.diagnostics.diagnosis import COLLAPSES, VERDICTS
 from stopgrad.diagnostics.monitor import unjudged
 from stopgrad.diagnostics.remedies import FAR_TOO_FAST, FIXES, fixes_for
 from stopgrad.diagnostics.rules import HUGE, RISEN, RULES, SETTLED_AFTER, Readings
@@ -53,6 +53,11 @@ BROKEN = {
     "shrinking-vectors": run(14, z__norm=lambda i: 0.9**i, view_correlation=after(1, 0.15, 0.25)),
     "noisy-views": run(pixel_correlation=after(4, 0.0, 0.9), sigma2=lambda i: 100.0),
     "nothing-learned": run(quality_fall=after(4, 0.5, -1.0)),
+    "few-prototypes": run(prototypes_used=after(6, 2.0, 60.0), prototypes=lambda i: 128.0),
+    "uniform-teacher": run(teacher_information=after(6, 0.001, 2.0)),
+    "alike-tokens": run(token_std=after(6, 0.01, 0.7)),
+    "position-only": run(position_share=after(6, 0.99, 0.3)),
+    "same-neighbours": run(common_neighbours=after(6, 0.9, 0.05)),
     "colour-shortcut": run(
         quality_fall=lambda i: -1.0, colour_share=after(4, 0.8, 0.5), colour_rise=lambda i: 0.3
     ),
@@ -71,6 +76,7 @@ def test_every_failure_has_its_name_its_first_step_and_a_fix(verdict):
     assert found.verdict == verdict
     others = {"nan-ahead": 60, "normalisation-leak": 50, "constant-loss": 80, "reversed-loss": 0}
     others |= dict.fromkeys(("unchanged-weights", "unrelated-views", "shrinking-vectors"), SETTLED_AFTER)
+    others |= dict.fromkeys(COLLAPSES[3:], 60)
     assert found.first_bad_step == others.get(verdict, 40)
     assert found.fixes
     assert found.evidence

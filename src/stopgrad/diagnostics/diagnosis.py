@@ -30,13 +30,21 @@ Verdict = Literal[
     "colour-shortcut",
     "too-few-images",
     "identical-images",
+    "few-prototypes",
+    "uniform-teacher",
+    "alike-tokens",
+    "position-only",
+    "same-neighbours",
 ]
 VERDICTS: tuple[str, ...] = get_args(Verdict)
 NO_FAULT = "no fault found"
 """How the verdict "healthy" is printed."""
 DISAGREE = "the measures disagree: "
 """How evidence begins that speaks against the verdict."""
-COLLAPSES: tuple[Verdict, ...] = ("complete-collapse", "dimensional-collapse", "predictor-collapse")
+COLLAPSES: tuple[Verdict, ...] = (
+    "complete-collapse", "dimensional-collapse", "predictor-collapse",
+    "few-prototypes", "uniform-teacher", "alike-tokens", "position-only", "same-neighbours",
+)  # fmt: skip
 """The verdicts that mean a collapse."""
 COMPARABLE: tuple[Verdict, ...] = ("healthy", "unchanged-weights", "nothing-learned")
 """The verdicts with which a run's quality without labels can be compared with that of others. With any other

@@ -20,6 +20,7 @@ from torch import Tensor, nn
 from stopgrad._utils.ranks import of_ranks, world_size
 from stopgrad._utils.uncompiled import uncompiled
 from stopgrad.diagnostics.attached import Attached
+from stopgrad.diagnostics.choices import of_neighbours, of_probabilities
 from stopgrad.diagnostics.diagnosis import Diagnosis, Reading
 from stopgrad.diagnostics.doctor import examine
 from stopgrad.diagnostics.readings_file import as_line
@@ -28,11 +29,16 @@ from stopgrad.diagnostics.rules import IDENTICAL, lost_directions
 from stopgrad.diagnostics.spread import alignment, pixel_correlation, view_correlation, view_noise
 from stopgrad.diagnostics.statistics import VectorStatistics
 from stopgrad.diagnostics.targets import Matrices, following, of_parts
+from stopgrad.diagnostics.tokens import of_tokens
 
 # Largest number of rows of a node that are measured in a reading
 ROWS = 256
 # Number of images whose pixels are compared with their neighbours
 PICTURES = 8
+# Number of images whose tokens are measured
+TOKENS_OF = 64
+# Fewer images can share a prototype or a neighbour by chance
+FEWEST_CHOICES = 16
 # Two directions with at least this cosine are equal, up to rounding
 SAME = 0.999
 # Share of the budget to aim at, because the time of steps and of readings varies
@@ -103,7 +109,7 @@ class Monitor:
     def step(
         self,
         z1: Tensor,
-        z2: Tensor,
+        z2: Tensor | None = None,
         p1: Tensor | None = None,
         p2: Tensor | None = None,
         t1: Tensor | None = None,
@@ -117,11 +123,15 @@ class Monitor:
         views: Sequence[Tensor] = (),
         lr: float | None = None,
         at: int | None = None,
+        probabilities: Tensor | None = None,
+        tokens: Tensor | None = None,
+        positions: Tensor | None = None,
+        neighbours: Tensor | None = None,
     ) -> Reading | None:
         """Report a training step, before or after its backward pass.
 
         Args:
-            z1, z2: online projections of two views, (B, D).
+            z1, z2: online projections of two views, (B, D). Leave out z2 if that network sees only one.
             p1, p2: predictions, (B, D).
             t1, t2: the target's projections exactly as the loss uses them, (B, D). If they are not detached,
                 the monitor reports a leak.
@@ -137,6 +147,10 @@ class Monitor:
             lr: the learning rate of this step. Without it, the end of a warm-up is not known, and the
                 verdicts ``unchanged-weights`` and ``unrelated-views`` are never given.
             at: number of this step, if the method is not called at every step.
+            probabilities: those that a teacher gives its K prototypes, as in DINO, (B, K).
+            tokens: the target's tokens, as in I-JEPA, (B, T, D).
+            positions: the patch of each token, (B, T), unless all images have the same.
+            neighbours: the places of each image's M neighbours in a queue, as in mean shift, (B, M).
 
         Returns:
             The reading, or None if this step is not read. A batch of one image is not, since it has no
@@ -160,6 +174,7 @@ class Monitor:
         found = {} if online is None else self._movement(online, target)
         if lr is not None:
             found["lr"] = float(lr)
+        found |= _of_targets(probabilities, tokens, positions, neighbours)
         reading = self._read(nodes, loss, model, found, z_eval, views)
         self._take(reading, time.perf_counter() - began)
         return reading
@@ -499,6 +514,30 @@ def _of_views(first: Tensor, second: Tensor) -> dict[str, float]:
         found["channels"] = float(first.shape[1])
     means = {name: fmean(of_ranks(value)) for name, value in found.items()}
     return {name: value for name, value in means.items() if math.isfinite(value)}
+
+
+@torch.no_grad()
+def _of_targets(
+    probabilities: Tensor | None, tokens: Tensor | None, positions: Tensor | None, neighbours: Tensor | None
+) -> dict[str, float]:
+    """Return the finite measures of those that are given, as means over the ranks."""
+    given = {
+        "probabilities": probabilities,
+        "tokens": tokens,
+        "positions": positions,
+        "neighbours": neighbours,
+    }
+    for name, x in given.items():
+        if x is not None and (not isinstance(x, Tensor) or x.ndim != 2 + (name == "tokens")):
+            raise ValueError(f"monitor.step: {name} is a tensor with {2 + (name == 'tokens')} axes")
+    found = {}
+    for x, measure in ((probabilities, of_probabilities), (neighbours, of_neighbours)):
+        if x is not None and len(rows := _rows(x)) >= FEWEST_CHOICES:
+            found |= measure(rows)
+    if tokens is not None:
+        own = of_tokens(tokens[:TOKENS_OF], None if positions is None else positions[:TOKENS_OF])
+        found |= {name: fmean(of_ranks(own.get(name, math.nan))) for name in ("token_std", "position_share")}
+    return {name: value for name, value in found.items() if math.isfinite(value)}
 
 
 def _measures(views: Sequence[Tensor]) -> dict[str, Any]:

@@ -26,6 +26,7 @@ LARGE_SHARE = 0.2
 TIAN = "Tian et al. 2021"
 ZHANG = "Zhang et al. 2022"
 CHEN = "Chen and He 2021"
+CARON = "Caron et al. 2021"
 
 BLANK = "at least half of the images are blank as they were read"
 _PREDICTED = "the linear model predicts a collapse"
@@ -46,6 +47,8 @@ NOT_TAUGHT = (
 )
 UNSETTLED = f"{SUSPECTED} the short run, in which batch normalisation has not caught up with the weights"
 _NOT_COMPUTED = "predictor.after_step is never called"
+NO_CENTRING = f"the teacher's output is not centred; one prototype then takes over ({CARON}, section 5.3)"
+NO_SHARPENING = f"the teacher is not sharper than the student; it then becomes uniform ({CARON}, section 5.3)"
 NOT_HELD = "this part has a gradient, but no optimiser updates it"
 
 CLOSED_FORM = ("spectral", "partitioned", "optimal")
@@ -155,6 +158,16 @@ OTHER_METHOD = Fix(
 )
 LONGER = Fix("train for twice as many epochs", "an encoder can become worse at first, and better later")
 _SETTLE = Fix(LONGER.change, "the statistics of batch normalisation catch up with the weights")
+CENTRE = Fix(
+    "subtract a running mean from the teacher's output before its softmax",
+    "no prototype can win for all images",
+    f"{CARON}, section 3.1",
+)
+SHARPEN = Fix(
+    "divide the teacher's output by a temperature well below the student's, such as 0.04 against 0.1",
+    "the teacher prefers some prototypes for each image",
+    f"{CARON}, section 3.1",
+)
 
 FIXES: dict[str, tuple[Fix, ...]] = {
     "reversed-loss": (
@@ -223,6 +236,27 @@ FIXES: dict[str, tuple[Fix, ...]] = {
             "no training can tell identical images apart"),
     ),
     "colour-shortcut": (STRONGER, OTHER_METHOD),
+    "few-prototypes": (CENTRE, EMA, LOWER_LR),
+    "uniform-teacher": (SHARPEN, EMA, LOWER_LR),
+    "alike-tokens": (
+        EMA,
+        LOWER_LR,
+        Fix("check that the tokens are not averaged, and that each block adds its input to its output",
+            "each token keeps what its patch shows"),
+    ),
+    "position-only": (
+        EMA,
+        LOWER_LR,
+        Fix("check the range of the pixels, and that the embedding of a position does not outweigh a patch's",
+            "a token depends on what its patch shows"),
+    ),
+    "same-neighbours": (
+        Fix("put each batch's targets into the queue, and search it for each image by the cosine",
+            "each image gets neighbours that are like it",
+            "Koohpayegani et al. 2021, section 3"),
+        EMA,
+        LOWER_LR,
+    ),
 }  # fmt: skip
 
 ASYMMETRIC = {STOP, PREDICTOR, DIRECTPRED, EMA, FASTER}
@@ -242,6 +276,8 @@ FIRST = {
     NOT_TAUGHT: OTHER_SIDE,
     NOT_HELD: HOLD,
     UNSETTLED: _SETTLE,
+    NO_CENTRING: CENTRE,
+    NO_SHARPENING: SHARPEN,
 }
 
 
@@ -262,6 +298,11 @@ def cause_of(
         return _beyond_recipes(facts, readings)
     if verdict == "normalisation-leak" and (readings[-1].step or 0) < SETTLED:
         return _beyond_recipes(facts, readings) or UNSETTLED
+    if verdict in ("few-prototypes", "uniform-teacher"):  # such methods need no predictor
+        settings = facts.get("settings") or {}
+        if verdict == "few-prototypes" and _centring(settings):
+            return NO_CENTRING
+        return NO_SHARPENING if verdict == "uniform-teacher" and _sharper(settings) else None
     if verdict not in (*COLLAPSES, "nothing-learned"):
         return None
     if facts.get("stops_gradient") is False:
@@ -355,7 +396,9 @@ def fixes_for(verdict: Verdict, cause: str | None, facts: Mapping[str, Any] | No
     left = []
     for fix in fixes:
         change = changes_of(fix, facts["settings"])
-        if change != {}:
+        if change != {} or (
+            fix in (CENTRE, SHARPEN) and _kind(facts["settings"], "distance") != "cross-entropy"
+        ):
             left.append(replace(fix, flags=as_flags(change or {})))
     return tuple(left) or fixes
 
@@ -511,6 +554,21 @@ def _stronger(settings: Settings) -> dict[str, Any]:
     return {"views": "simclr-32" if small else "simclr-96"}
 
 
+def _centring(settings: Settings) -> dict[str, Any]:
+    """Centre the target of our cross-entropy. A user's loss may have a centre of its own."""
+    is_ours = _kind(settings, "distance") == "cross-entropy" and _kind(settings, "target") in ("same", "ema")
+    return (
+        {"target": {"centring": 0.9}} if is_ours and _part(settings, "target").get("centring") is None else {}
+    )
+
+
+def _sharper(settings: Settings) -> dict[str, Any]:
+    own = _part(settings, "distance")
+    if own.get("kind") != "cross-entropy" or own["teacher_temperature"] < min(own["temperature"], 0.1):
+        return {}
+    return {"distance": {"temperature": 0.1, "teacher_temperature": 0.04}}
+
+
 def _longer(settings: Settings) -> dict[str, Any]:
     return {"epochs": 2 * settings["epochs"]} if settings.get("epochs") else {}
 
@@ -536,6 +594,8 @@ CHANGES: dict[Fix, Callable[[Settings], dict[str, Any]]] = {
     OTHER_VIEW: _other_view,
     MILDER: lambda own: {} if str(own.get("views")).startswith(_MILD) else {"views": "mild"},
     STRONGER: _stronger,
+    CENTRE: _centring,
+    SHARPEN: _sharper,
     LONGER: _longer,
     _SETTLE: _longer,
 }

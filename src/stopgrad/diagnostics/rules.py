@@ -14,6 +14,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from stopgrad.diagnostics import target_rules
 from stopgrad.diagnostics.diagnosis import Evidence, Reading, Verdict
 from stopgrad.diagnostics.remedies import LARGE_SHARE, SETTLED
 from stopgrad.diagnostics.verdict import RANK_COLLAPSED, STD_COLLAPSED, Fingerprint, fingerprint, judge
@@ -554,6 +555,11 @@ RULES: tuple[Rule, ...] = (
     Rule("frozen-target", _frozen, readings=2),
     Rule("untrained-part", _untrained, readings=2),
     Rule("dead-projector", _dead),
+    Rule("few-prototypes", target_rules.few_prototypes, readings=2),
+    Rule("uniform-teacher", target_rules.uniform_teacher, readings=2),
+    Rule("alike-tokens", target_rules.alike_tokens, readings=2),
+    Rule("position-only", target_rules.position_tokens, readings=2),
+    Rule("same-neighbours", target_rules.same_neighbours, readings=2),
     Rule("normalisation-leak", _normalisation, readings=2),
     Rule("complete-collapse", _complete),
     Rule("dimensional-collapse", _dimensional),

@@ -4,6 +4,7 @@ Legend: B the joint batch of all processes, D width of the projection.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import nullcontext
 from typing import Any, cast
 
 import torch
@@ -12,6 +13,7 @@ from torch import Tensor, nn
 from stopgrad._utils.devices import send
 from stopgrad._utils.own import Own, asked_for
 from stopgrad._utils.ranks import all_gather_with_grad
+from stopgrad.diagnostics.choices import Choices
 from stopgrad.errors import UsageError
 from stopgrad.methods.own_state import fit_buffers, is_users_object, restore, state_of
 from stopgrad.methods.precision import at_least_float32, full_precision
@@ -35,6 +37,8 @@ class OwnCode(nn.Module):
         self.asked, self._options = settings.caller(self.code)
         update = getattr(self.code, "after_step", None)
         self._after = None if update is None else list(asked_for(update, dict.fromkeys(AFTER_STEP)))
+        self.choices: dict[str, Tensor] = {}
+        """What the last call of `loss` has chosen, see `Choices`."""
         self._unchecked: set[str] | None = {name for name, _ in self.named_parameters()}
 
     def forward(self, *first: Tensor, **offered: Any) -> Any:
@@ -63,8 +67,11 @@ class OwnCode(nn.Module):
         """Return a scalar, computed without autocast. Of one number for each image, it is the mean."""
         some = next(iter((*first, *offered.values())))
         some = some if isinstance(some, Tensor) else some[0]
-        with full_precision(some.device):
+        choices = None if torch.compiler.is_compiling() else Choices(some.shape[-1])
+        with full_precision(some.device), choices or nullcontext():
             loss = self(*first, **offered)
+        if choices is not None:
+            self.choices = choices.found
         if not isinstance(loss, Tensor) or loss.shape not in ((), (1,), some.shape[:1]):
             raise self._wrong("a tensor with one number, or with one for each image", loss)
         return at_least_float32(loss).mean()

@@ -42,6 +42,11 @@ MEANING = {
     "unrelated-views": "The network finds nothing that two views of an image have in common.",
     "nothing-learned": "The latest weights are worse than those before training.",
     "colour-shortcut": "The colours of the images explain most of what the encoder has learned.",
+    "few-prototypes": "The teacher gives all images the same few prototypes.",
+    "uniform-teacher": "The teacher's output does not depend on the image, so it teaches nothing.",
+    "alike-tokens": "All patches of an image get nearly the same token.",
+    "position-only": "The tokens tell where a patch is, and not what it shows.",
+    "same-neighbours": "Most images are pulled towards the same few neighbours.",
     "too-few-images": "There are too few images to judge the encoder.",
     "identical-images": "Your images are identical, or copies of a few. The training is not at fault.",
 }

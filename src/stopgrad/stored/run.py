@@ -78,6 +78,7 @@ class RunFolder:
     small_run = _Inside("small-network")
     sheet = _Inside("views.png")
     marked_fields = _Inside("objects.png")
+    patch_colours = _Inside("patches.png")
     report = _Inside("report.html")
     not_classes = _Inside("subfolders-are-not-classes.txt")
     tensorboard = _Inside("tensorboard")

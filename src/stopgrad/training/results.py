@@ -44,6 +44,7 @@ from stopgrad.runs.seen_labels import SeenLabels, has_seen_label, without_seen_l
 from stopgrad.runs.time_limit import comparison_time
 from stopgrad.stored.run import Run, RunFolder
 from stopgrad.stored.summary import Gain, Outcome, learned
+from stopgrad.training.patch_colours import save_patch_colours
 from stopgrad.training.plan import SHOWN
 from stopgrad.training.rescue import read_rescues
 
@@ -163,6 +164,7 @@ def evaluate_run(
     save_embedding(folder, pictures, embedder.size, dataset, embedding.h, embedding.z)
     if finite:
         save_export(folder, result, settings, dataset.train, module)
+        save_patch_colours(folder.patch_colours, learners["trained"].encoder, embedder, pictures)
     return summary
 
 

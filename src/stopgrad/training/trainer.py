@@ -34,6 +34,7 @@ from stopgrad.training.metrics_log import MetricsLog
 from stopgrad.training.progress import Progress
 from stopgrad.training.state import TrainState
 from stopgrad.training.step import Step
+from stopgrad.training.taught import taught
 
 log = logging.getLogger(__name__)
 
@@ -347,7 +348,7 @@ class Trainer:
         (z1, z2, *_), (p1, p2, *_) = (*nodes.z, None), (*nodes.p, None)  # the online network may see one view
         reading = self.monitor.step(
             z1, z2, p1, p2, loss=nodes.loss, z_eval=z_eval, online=online, target=target,
-            views=batch.views, lr=lr, at=self.state.step,
+            views=batch.views, lr=lr, at=self.state.step, **taught(learner, nodes),
         )  # fmt: skip
         assert reading is not None
         return reading

@@ -45,7 +45,7 @@ SYSTEM = frozenset(
 )  # fmt: skip
 #: a file that marks class folders which lie inside the folder of their images
 NO_INPUT = ".stopgrad-no-input"
-_PICTURES = ("views.png", "objects.png")
+_PICTURES = ("views.png", "objects.png", "patches.png")
 """Those that a run draws."""
 _OF_A_RUN = ("config.yaml", "train.log")
 _TABLES = frozenset({".csv", ".tsv", ".jsonl", *workbook.SUFFIXES})
