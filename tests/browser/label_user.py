@@ -90,11 +90,15 @@ def start(browser, prepared, tmp_path, monkeypatch):
         paint(f"{number:03}.png", number)
     servers, errors = [], []
 
-    def start_(path="", height=650, folder="photos", objects=None, **options):
+    def start_(path="", height=650, folder="photos", objects=None, run="run", **options):
         if not servers:
             data = {"objects": objects} if objects else {}
-            run = "run" if Path("run").exists() else prepared(Path(folder), "run", workers=0, **data)
-            servers.append(sg.label(run, labels=FILE, browser=False, block=False, quiet=True, **options))
+            if not Path(run).exists():
+                Path(run).parent.mkdir(exist_ok=True)
+                prepared(Path(folder), run, workers=0, **data)
+            servers.append(
+                sg.label(run, labels=FILE, browser=False, block=False, quiet=True, **data, **options)
+            )
         page = context.new_page()
         page.set_viewport_size({"width": 1366, "height": height})
         page.on("pageerror", lambda error: errors.append(error))

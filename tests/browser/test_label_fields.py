@@ -1,9 +1,13 @@
 """The page on objects: their pictures, and the whole field."""
 
+import io
+import os
+
 import numpy as np
 import pytest
 import shapely
 import tifffile
+from PIL import Image
 from playwright.sync_api import expect
 
 from stopgrad.report.colours import colour_at
@@ -171,3 +175,65 @@ def test_a_slide_is_zoomed_and_its_objects_are_fetched_for_the_view(start, monke
     assert selected(page) == ["a.tif/x3007_y2207_w17_h17_a197"]
     page.mouse.click(*in_field(page, (3000, 2250), size))  # the middle of the view
     assert not selected(page)
+
+
+def test_an_undo_of_more_objects_than_are_in_view_leaves_the_field_usable(start):
+    give_objects(3, 0)
+    write_rows(
+        "t.csv", [("file", "x", "y"), *(("f1.png", x, y) for x in range(5, 120, 12) for y in range(5, 90, 9))]
+    )
+    page = start("field", folder="fields", objects="t.csv")
+    press(page, ALL)
+    for name in ("cell", "debris"):
+        name_it(page, name)
+        assert list(table().values()) == [name] * 100
+        press(page, UNDO)
+
+
+def test_a_point_is_selected_by_a_click_on_its_cell_and_its_mark_hides_nothing(start):
+    give_objects(3, 0)
+    write_rows("t.csv", [("file", "x", "y"), *((f"f{at}.png", *one) for at in range(3) for one in CENTRES)])
+    page = start("field", folder="fields", objects="t.csv")
+    click_in_field(page, (51, 47))
+    assert selected(page) == ["f0.png/x45_y45"]
+    page.get_by_role("button", name="Enlarge").click()
+    picture = page.locator(".enlarged .beside > img")
+
+    def yellow():
+        content = page.request.get(picture.evaluate("one => one.src")).body()
+        return (np.asarray(Image.open(io.BytesIO(content))) == (255, 255, 0)).all(2)
+
+    side = len(marked := yellow())
+    assert marked.any()
+    assert not marked[side // 8 : -side // 8, side // 8 : -side // 8].any()
+    page.get_by_label("Outline", exact=True).uncheck()
+    assert not yellow().any()
+
+
+def test_a_picture_that_failed_once_is_asked_for_again(start):
+    give_objects(3, 0)
+    page = start("field", folder="fields", objects="masks")
+    page.route("**/piece?*", lambda route: route.abort(), times=1)
+    press(page, NEXT)
+    expect(page.get_by_text("cannot be read")).to_be_visible()
+    expect(page.get_by_text("cannot be read")).to_have_count(0)
+
+
+def test_long_names_are_shown_where_they_differ_and_samples_are_offered_once(start):
+    give_objects(4, 0)
+    for at in range(4):
+        name = f"study_of_mice_{('ctrl', 'drug')[at // 2]}/mouse{at}/field.png"
+        for folder, old in (("fields", f"f{at}.png"), ("masks", f"f{at}_cp_masks.png")):
+            os.renames(f"{folder}/{old}", f"{folder}/{name}")
+    page = start("field", folder="fields", objects="masks")
+    assert page.get_by_label("Field", exact=True).locator("option").first.inner_text().startswith("…ctrl/")
+    for at, name in ((0, "blue"), (1, "red")):
+        click_in_field(page, CENTRES[at])
+        name_it(page, name)
+    page.set_viewport_size({"width": 1280, "height": 650})
+    step(page, "Results")
+    expect(page.get_by_label("For each").locator("option")).to_have_text(
+        ["scene", "top folder", "whole folder"]
+    )
+    expect(page.get_by_text("Compare conditions: by top folder")).to_be_visible()
+    assert page.locator(".top").bounding_box()["height"] < 60  # one line

@@ -353,3 +353,25 @@ def test_your_labels_are_paged_without_a_gap_and_the_class_on_the_screen_is_rena
         image: name.replace("stroma", "fat") for image, name in labels.items() if image not in first[:3]
     }
     assert page.url.endswith("name=fat")
+
+
+def test_a_zoom_after_a_digit_keeps_the_label(start):
+    labels, page = give(), start()
+    labels[shown(page)] = keys(page)["1"]
+    page.keyboard.type("1+")
+    expect(page.locator("dialog.enlarged")).to_be_visible()
+    expect(page.get_by_label("Name of a class")).to_have_value("")
+    assert table() == labels
+
+
+def test_a_page_without_its_server_says_so_and_goes_on_with_it(start):
+    _, page = give(), start()
+    image = shown(page)
+    page.route("**/api/**", lambda route: route.abort())
+    page.keyboard.press("1")
+    expect(heading(page)).to_have_text("The images have not come")
+    expect(page.locator(".alarm")).to_contain_text("The server does not answer")
+    page.unroute("**/api/**")
+    expect(heading(page)).to_have_text("What is this?")
+    expect(page.locator(".refusal")).to_contain_text("may not have been saved")
+    assert shown(page) == image

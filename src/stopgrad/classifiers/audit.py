@@ -24,7 +24,7 @@ from numpy.typing import NDArray
 from scipy.special import logsumexp
 from torch import Tensor
 
-from stopgrad.classifiers.labels import CONFIRMED, Ints, Labels, Mask
+from stopgrad.classifiers.labels import AUDITED, CONFIRMED, Ints, Labels, Mask
 from stopgrad.errors import UsageError
 
 RISK, FIRST_SHARE = 0.05, 0.9
@@ -161,6 +161,15 @@ class FixedTable:
         turns[rows] = done + 1 + np.arange(len(rows))
         sizes = len(pool) - np.arange(len(rows))
         return replace(self, turns=turns, drawn=np.append(self.drawn, rows), pool=np.append(self.pool, sizes))
+
+    def without_unused(self, labels: Labels) -> "FixedTable":
+        """Return the audit without its last draws that nobody was asked about. They have shown nothing."""
+        is_used = np.append(~labels.open | (labels.asked == AUDITED), True)[self.drawn]
+        if (count := int(np.flatnonzero(is_used).max(initial=-1)) + 1) in (0, len(self.drawn)):
+            return self
+        turns = np.where(self.turns > count, EVERY, self.turns)
+        turns = np.where((turns == EVERY) & ~labels.open, count, turns)
+        return replace(self, turns=turns, drawn=self.drawn[:count], pool=self.pool[:count])
 
     def waiting(self, labels: Labels) -> Ints:
         """Return the drawn rows that are neither answered nor skipped."""

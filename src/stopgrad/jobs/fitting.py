@@ -25,6 +25,8 @@ from stopgrad.stored.run import Run
 
 UNFAMILIAR, DOUBTFUL, UNREADABLE, UNSURE = "unfamiliar", "doubtful label", "unreadable", "unsure"
 """The values of the column ``flag``."""
+NOT = "not"
+"""It stands in that column before a class that the person has ruled out."""
 FIGURES = (
     "classes", "accuracy", "headline", "random_needed", "new_groups", "cross_validated", "scored_on",
     "calibrated", "error", "this_table", "decided_by", "found", "baseline",
@@ -79,6 +81,14 @@ def from_fit(
             outputs, scores = fit.model.predict_with_scores(embedded.vectors)
         confidence = fit.table_confidence(scores, outputs["unfamiliar"])
         columns = _columns(fit.model, outputs | {"confidence": confidence})
+    scores = known.without_refused(scores)
+    for row, refused in known.ruled_out.items():
+        if labels.classes.index(columns["class"][row]) in refused:
+            columns["flag"][row] = f"{NOT} {columns['class'][row]}"
+            columns["class"][row] = labels.classes[int(scores[row].argmax())]
+            columns["confidence"][row] = min(
+                columns["confidence"][row], round(1 - columns["confidence"][row], 4)
+            )
     for row in np.flatnonzero(labels.known):
         columns["class"][row] = columns["label"][row] = labels.classes[labels.index[row]]
         columns["confidence"][row] = round(1 - float(fit.against[row]), 4)
@@ -98,6 +108,9 @@ def from_fit(
         figures.update(this_table=checking.figures(), classes=checking.with_shares(figures["classes"]))
         columns["class"] = [labels.classes[number] for number in checking.delivered]
         columns["confidence"] = checking.delivered_confidence.round(4).tolist()
+        for row, refused in known.ruled_out.items():
+            if checking.delivered[row] in refused:  # the audit has fixed it, and its statement is about that
+                columns["flag"][row], columns["confidence"][row] = f"{NOT} {columns['class'][row]}", 0.0
     sizes = Counter(columns["class"])
     figures["classes"] = [{**one, "images": sizes[one["name"]]} for one in figures["classes"]]
     return Predictions(

@@ -15,6 +15,7 @@ from fastapi import APIRouter, Depends, Header, HTTPException, Query, Request, R
 from fastapi.responses import FileResponse
 from pydantic import BaseModel, Field
 
+from stopgrad._utils.order import natural
 from stopgrad._utils.percent import share_text
 from stopgrad.classifiers.checking import has_enough
 from stopgrad.classifiers.choice import BEFORE_RANDOM
@@ -26,7 +27,9 @@ from stopgrad.data.labels.tracking.table import Conflict
 from stopgrad.data.objects.store import Objects
 from stopgrad.data.thumbnails import pixels_at, thumbnail
 from stopgrad.data.tiles._surroundings import surroundings
+from stopgrad.data.usual_names import counted
 from stopgrad.errors import UsageError
+from stopgrad.jobs.classifying._conditions import compared_ways, divide_alike
 from stopgrad.jobs.classifying._own_tables import CLASSES
 from stopgrad.jobs.counts import ALL, main_way, samples_of
 from stopgrad.jobs.duplicates.duplicates import groups_of
@@ -60,6 +63,7 @@ class Change(BaseModel):
     stamp: str = ""
     is_typed: bool = True
     refuses: str = ""
+    is_ruled_out: bool = False
 
 
 class Goal(BaseModel):
@@ -155,7 +159,7 @@ class LabelPage:
         for route in (self.summary, self.result, self.is_unsure, *showing, *self.fields.getting):
             router.add_api_route(f"/{route.__name__}", route, dependencies=[in_place])
         editing = (self.labels, self.rename, self.undo, self.redo, self.settle, self.restored, self.split)
-        working = (self.improve, self.cancel, self.classify, self.retry, self.set_aside)
+        working = (self.improve, self.cancel, self.classify, self.retry, self.set_aside, self.keep_one)
         checking = (
             self.goal,
             self.cost,
@@ -273,7 +277,7 @@ class LabelPage:
         """Return images that seem to be of one class. Nothing is saved."""
         work = self.work
         row_of = work.record.row_of
-        refused = [row_of[name] for name in self.editor.refused(wanted.name) if name in row_of]
+        refused = [row_of[name] for name in self.editor.refused(work, wanted.name) if name in row_of]
         with self._one_thread():
             rows = offers.likely_members(work, wanted.name, refused, GRID)
         return described(work, {row: {} for row in rows.tolist()})
@@ -321,21 +325,21 @@ class LabelPage:
     def shares(self, wanted: Samples) -> dict[str, Any]:
         """Return the ``ways`` to divide the folder, and the last estimate for the ``samples`` of one."""
         work = self.work
-        question, ways = _question(work, wanted)
+        question, about = _question(work, wanted)
         if (last := work.sampler.estimate(question)) is None:
-            return {"ways": ways, "by": question.by}
+            return {**about, "by": question.by}
         is_current = not work.sampler.changes(question)
         texts = {
             sample: {name: share_text(**share) for name, share in one["classes"].items()}
             for sample, one in last.samples.items()
         }
         shown: dict[str, Any] = {
-            "noun": noun_of(last.by, {**dict.fromkeys(ways, ()), last.by: last.samples}),
+            "noun": dict(zip(about["ways"], about["nouns"], strict=True)).get(last.by, last.by),
             "samples": last.samples,
             "texts": list(texts.items()),
         }  # a list keeps their order
         shown["found"] = list((work.checker.found() or {}).items())
-        return {"ways": ways, "by": last.by, **shown, "counted": last.counted, "is_current": is_current}
+        return {**about, "by": last.by, **shown, "counted": last.counted, "is_current": is_current}
 
     def directed(self, wanted: Samples) -> list[dict[str, Any]]:
         """Return a few random images of the samples with the widest intervals."""
@@ -409,11 +413,12 @@ class LabelPage:
 
     def image(
         self, id: str, side: Annotated[int, Query(ge=16, le=4096)] = 192, band: int = 0,
-        stretch: bool = False, around: bool = False,
+        stretch: bool = False, around: bool = False, marked: bool = True,
     ) -> Response:  # fmt: skip
         """Return an image as the run reads it, as PNG: all its bands, or one, counted from 1.
 
-        With ``around``, a tile is shown in a frame, within its surroundings. An object always has a frame.
+        With ``around``, a tile is shown in a frame, within its surroundings. So is an object, whose frame
+        is its outline. That is left out unless it is ``marked``.
         """
         work = self.work
         part, row = work.record.images.part, row_named(work, id)
@@ -423,11 +428,33 @@ class LabelPage:
             if not 0 <= band <= len(pixels):
                 raise UsageError(f"band: the images have {len(pixels)}")
             shown = pixels[band - 1 : band] if band else pixels
-            png = thumbnail(shown, side, stretch=stretch, frame=box)
+            png = thumbnail(shown, side, stretch=stretch, frame=box if marked or box is None else ())
         return Response(png, media_type="image/png")
 
     def duplicates(self, request: Request) -> list[dict[str, Any]]:
-        """Return the groups of copies with their ``images``, once all images have a vector."""
+        """Return the groups of copies with their ``images``, and how many of these are ``spare``."""
+        work, groups = self._copies(request)
+        spare = set(choosing.spare_copies(work, [group["ids"] for group in groups])[0])
+        return [
+            {**group, "images": _members_of(work, group), "spare": len(spare.intersection(group["ids"]))}
+            for group in groups
+        ]
+
+    def set_aside(self, ids: list[str]) -> dict[str, Any]:
+        """Let all commands pass over these files, as for copies. Without any, bring back all such files."""
+        return self._reply(choosing.set_aside(self.work, self.editor, ids))
+
+    def keep_one(self, request: Request) -> dict[str, Any]:
+        """Set aside the copies that are not needed, by the labels as they are now."""
+        work, groups = self._copies(request)
+        spare, differing = choosing.spare_copies(work, [group["ids"] for group in groups])
+        said = choosing.set_aside(work, self.editor, spare) if spare else "Nothing was set aside."
+        if differing:
+            said += f" Copies with different labels stay, in {counted(differing, 'group')}: correct these."
+        return self._reply(said)
+
+    def _copies(self, request: Request) -> tuple[Labelling, list[dict[str, Any]]]:
+        """Return the labelling and its groups of copies, once all images have a vector."""
         while not (work := self.work).is_complete:
             if request.app.state.ending() or not self.background.state()["busy"]:
                 raise UsageError("Not all images have been embedded.")
@@ -437,12 +464,7 @@ class LabelPage:
             basis = collection.ids, work.watch.listing
             if self._groups is None or self._groups[0] != basis:
                 self._groups = basis, groups_of(collection, workers=0)  # a server must not fork
-            groups = self._groups[1]
-        return [{**group, "images": _members_of(work, group)} for group in groups]
-
-    def set_aside(self, ids: list[str]) -> dict[str, Any]:
-        """Let all commands pass over these files, as for copies. Without any, bring back all such files."""
-        return self._reply(choosing.set_aside(self.work, ids))
+            return work, self._groups[1]
 
     def _reply(self, said: str = "", **more: Any) -> dict[str, Any]:
         return {"said": said, "state": self.state(), **more}
@@ -469,15 +491,28 @@ class LabelPage:
             raise HTTPException(403, "Not saved: this page was opened for other labels. Reload it.")
 
 
-def _question(work: Labelling, wanted: Samples) -> tuple[Question, list[str]]:
-    """Return what can be asked, and the ways to divide the folder."""
-    known, pool = work.record.read(), work.pool
-    without = tuple(work.record.choices().without)
+def _question(work: Labelling, wanted: Samples) -> tuple[Question, dict[str, Any]]:
+    """Return what can be asked. The rest has the different ``ways`` to divide the folder, the ``nouns`` of
+    their samples, and the conditions that are ``compared`` although nobody has named them in the page."""
+    known, pool, choices = work.record.read(), work.pool, work.record.choices()
+    without = tuple(choices.without)
     if not work.is_complete:
-        return Question(None, without), []
+        return Question(None, without), {"ways": [], "nouns": []}
     divided = samples_of(work.collection(pool), known.take(pool.rows))
-    ways = [*divided, ALL]
-    return Question(wanted.by if wanted.by in ways else main_way(divided), without), ways
+    names, main, ways = {way: set(own) for way, own in divided.items()}, main_way(divided), list[str]()
+    for way in sorted(divided, key=lambda way: (way != choices.by, way != main)):
+        if not any(divide_alike(divided[way], divided[other]) for other in ways):
+            ways.append(way)
+    by = wanted.by if wanted.by in (*divided, ALL) else main
+    by = next((way for way in ways if by in divided and divide_alike(divided[way], divided[by])), by)
+    ways = [*(way for way in divided if way in ways), ALL]
+    batch = work.record.settings.batch_column or ""
+    compared = [
+        (noun_of(way, names), sorted(names[way] - {""}, key=natural))
+        for way in compared_ways(divided, known.labels.classes, batch)
+    ]
+    nouns = [noun_of(way, names) for way in ways]
+    return Question(by, without), {"ways": ways, "nouns": nouns, "compared": compared}
 
 
 def _named(work: Labelling, ids: list[str]) -> list[dict[str, Any]]:

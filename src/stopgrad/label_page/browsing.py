@@ -114,7 +114,7 @@ class Browsing:
 
     def more(self, name: str) -> dict[str, Any]:
         """Return ``images`` that may be of a class, and how many were ``refused`` so far."""
-        work, refused = self._work(), self._editor.refused(name)
+        refused = self._editor.refused(work := self._work(), name)
         rows = matches.more_members(work, name, refused, _audited(work), STEP)
         return {"images": described(work, {row: {} for row in rows}), "refused": len(refused)}
 

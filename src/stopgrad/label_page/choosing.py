@@ -5,11 +5,11 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from stopgrad.data.finding.data_names import folder_of
-from stopgrad.data.finding.set_aside import paths_aside, write_aside
 from stopgrad.data.labels.typed import class_key
 from stopgrad.data.usual_names import counted
 from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying._conditions import MOST
+from stopgrad.jobs.labelling.editing import Editor
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.label_page.replies import row_named
 from stopgrad.labels.record import Record
@@ -41,17 +41,33 @@ def set_conditions(record: Record, by: str, typed: Mapping[str, str]) -> None:
     record.choose(by=by, conditions=conditions)
 
 
-def set_aside(work: Labelling, ids: Sequence[str]) -> str:
+def set_aside(work: Labelling, editor: Editor, ids: Sequence[str]) -> str:
     """Set the files of some images aside, or bring all back if there are none. Say what was done."""
     root, part = folder_of(work.record.settings), work.record.images.part
     files = [part.files(row_named(work, name)) for name in ids]
     if not isinstance(root, Path) or work.record.settings.has_scenes or not all(files):
         raise UsageError("Only whole files in a folder on this machine can be set aside.")
+    if not ids:
+        editor.set_aside(work, lambda _: set(), "bringing all images back")
+        return "All images are back."
     paths = {Path(os.path.relpath(file, root)).as_posix() for own in files for file in own}
-    try:
-        write_aside(root, paths and paths | paths_aside(root))
-    except OSError as error:
-        raise UsageError(f"Not saved: {root}: {error.strerror}") from error
-    return (
-        f"Set aside: {counted(len(ids))}. Their files stay where they are." if ids else "All images are back."
-    )
+    editor.set_aside(work, paths.union, f"setting {counted(len(ids))} aside")
+    return f"Set aside: {counted(len(ids))}. Their files stay where they are."
+
+
+def spare_copies(work: Labelling, groups: Sequence[Sequence[str]]) -> tuple[list[str], int]:
+    """Return the copies that can go without the loss of an answer, and in how many groups labels differ.
+
+    Each group keeps one image for each of its labels, and those that an audit has drawn.
+    """
+    labels, drawn = work.record.read().labels, set(work.checker.drawn().tolist())
+    spare, differing = list[str](), 0
+    for group in groups:
+        rows = [work.record.row_of[name] for name in group]
+        kept = [row for row in rows if row in drawn]
+        for row in rows:
+            if labels.index[row] >= 0 and labels.index[row] not in labels.index[kept]:
+                kept.append(row)
+        spare += [work.record.ids[row] for row in rows if row not in (kept or rows[:1])]
+        differing += len(set(labels.index[rows]) - {-1}) > 1
+    return spare, differing

@@ -24,6 +24,8 @@ PIECE = 512
 """The side of a piece of the picture, as in ``field/pieces.js``."""
 MOST, MOST_RUNS = 20_000, 300_000
 """The most objects in a reply, and the most runs of pixels. With more runs, it has only the boxes."""
+POINT = 1.5
+"""How far from a point a click selects it, in sides of the box that stands for it."""
 Box = Annotated[str, Query(pattern=r"^(-?\d{1,10}(,-?\d{1,10}){3})?$")]
 """Left, top, right and bottom of a part of a field, with commas; by default all of it."""
 
@@ -53,6 +55,7 @@ class Fields:
         has_runs = objects.places[stored, 3][objects.places[stored, 4] > 0].sum() <= MOST_RUNS
         whole = index.rows_of(scene)
         about = {"width": width, "height": height, "stamp": work.stamp(int(whole[0])), "total": len(whole)}
+        about["reach"] = objects.point_side(scene) * POINT
         shapes = {
             "ids": [work.record.ids[row] for row in rows.tolist()],
             "own": [objects.own_ids[row] for row in stored],

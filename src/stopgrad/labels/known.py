@@ -1,6 +1,6 @@
 """All that is known about the labels of N images at one moment."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 import numpy as np
@@ -39,6 +39,7 @@ class KnownLabels:
         levels: the columns that name samples, such as plate and well; "" where an image has no cell.
         of_folder: the classes of the subfolders or of metadata.csv, if the labels have begun with these.
         contested: (N,), the images to which a second person gives another label; None without such answers.
+        refused: the classes that the person has ruled out, by row. A label overrules them.
     """
 
     labels: Labels
@@ -56,6 +57,23 @@ class KnownLabels:
     levels: dict[str, list[str]] = field(default_factory=dict)
     of_folder: Sequence[str] = ()
     contested: Mask | None = None
+    refused: Mapping[int, tuple[str, ...]] = field(default_factory=dict)
+
+    @property
+    def ruled_out(self) -> dict[int, list[int]]:
+        """The numbers of the `refused` classes, for the images without a label that have any other left."""
+        number, has_label = {name: at for at, name in enumerate(self.labels.classes)}, self.labels.known
+        own = {row: [number[name] for name in names if name in number] for row, names in self.refused.items()}
+        return {row: some for row, some in own.items() if 0 < len(some) < len(number) and not has_label[row]}
+
+    def without_refused(self, scores: Tensor) -> Tensor:
+        """Return scores (N, T) in which each class that is `ruled_out` comes last."""
+        if not (ruled_out := self.ruled_out):
+            return scores
+        lowest, scores = scores.min() - 1e-3, scores.clone()
+        for row, numbers in ruled_out.items():
+            scores[row, numbers] = lowest
+        return scores
 
     def added_to(self, earlier: Earlier | None, whatever_classes: bool = False) -> "KnownLabels":
         """Return the same on top of the labels of other images, unless these answer another question."""
@@ -86,14 +104,16 @@ class KnownLabels:
         if set(now.classes) != set(then.classes) or self._samples() != earlier._samples():
             return len(now.index)
         index = np.array([*map(now.classes.index, then.classes), -1])[then.index]
-        return int(((index != now.index) | (then.asked != now.asked)).sum())
+        refusals = len(self.refused.items() ^ earlier.refused.items())
+        return int(((index != now.index) | (then.asked != now.asked)).sum()) + refusals
 
     def basis(self) -> tuple[object, ...]:
         """Return a value that is equal as long as `classify` would give the same."""
         labels = self.labels
         classes = sorted(labels.classes)  # their order depends on how the table was read
         index = np.array([*map(classes.index, labels.classes), -1], np.int64)[labels.index]
-        return classes, index.tobytes(), labels.asked[~labels.open].tobytes(), self._samples()
+        asked = labels.asked[~labels.open].tobytes()
+        return classes, index.tobytes(), asked, self._samples(), *sorted(self.refused.items())
 
     def _samples(self) -> tuple[object, ...]:
         return self.group_names, self.batches, self.levels
@@ -143,6 +163,9 @@ class KnownLabels:
             learned=self.learned[rows],
             inherited=self.inherited[rows],
             contested=None if self.contested is None else self.contested[rows],
+            refused={
+                int(at): self.refused[rows[at]] for at in np.flatnonzero(np.isin(rows, [*self.refused]))
+            },
         )
 
 

@@ -54,6 +54,7 @@ from stopgrad.labels.known import KnownLabels
 from stopgrad.labels.layers import Finder, Layers
 from stopgrad.labels.lots import keep_draw, read_draw
 from stopgrad.labels.places import Places, are_own
+from stopgrad.labels.refusals import Refusals
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.runs.seen_labels import Learned
 from stopgrad.runs.whereabouts import keep_objects
@@ -94,6 +95,7 @@ class Record:
         if (objects := self._contents.objects) is not None:
             objects.earlier.look_in(run)
         self.ids, self.row_of = self._contents.ids, self._contents.row_of
+        self._refusals = Refusals(self._contents)
         workers = 0 if writing else self.images.part.workers  # a server must not fork
         self.audit_files = AuditFiles(self.images.part, workers)
         scope = Scope(self._contents, RunFolder(run), own, self.images.classes or (), writing)
@@ -117,7 +119,7 @@ class Record:
         self._whatever_classes = False
         self._threads = RLock()
         if writing:
-            self._remember_objects()
+            self.remember_objects()
         self._keep_outlines()
         self._last: tuple[list[Said], KnownLabels] | None = None
 
@@ -148,8 +150,10 @@ class Record:
         """Return what is known now; `UsageError` names a line that is wrong."""
         with self._threads:
             said = [table.read() for table in (*self._layers.for_groups, *self._layers.tables)]
-            if self._last is None or self._last[0] != said:
+            refused = self._refusals.read(table.folder for table in self._layers.tables if table.tracked)
+            if self._last is None or self._last[0] != said or self._last[1].refused != refused:
                 known = known_from(self.finder, self._layers, self._of_run, self._draw, self._learned)
+                known = replace(known, refused=refused)
                 self._last = said, known.added_to(self._earlier, self._whatever_classes)
             return self._last[1]
 
@@ -236,6 +240,25 @@ class Record:
             )
             self._write(said, spelled, confirm=True)
         return spelled
+
+    def refuse(self, classes: Iterable[tuple[int, str]], holds: bool = True) -> None:
+        """Save that some rows do not have a class, or take that back."""
+        with self._changing() as (said, _):
+            table, changes = self._layers.tables[-1], dict[int, set[str]]()
+            before = self._refusals.read([table.folder])
+            for row, name in classes:
+                own = changes.setdefault(row, set(before.get(row, ())))
+                own.add(name) if holds else own.discard(name)
+            if self.path.exists():
+                table.leave_as_it_is()
+            else:  # later commands find the hidden folder by its table
+                self._write(said, {})
+            self._refusals.change(table.folder, changes)
+
+    def rows_now(self, names: Collection[str]) -> dict[str, int]:
+        """Do `Contents.rows_now`."""
+        with self._threads:
+            return self._contents.rows_now(names)
 
     def rename(self, old: str, new: str) -> dict[int, Entry]:
         """Give a class another name, which may be that of a second class. Return the new entries."""
@@ -378,6 +401,8 @@ class Record:
             begun = self.audit_files.read(table.folder)
             if not (begun and begun.table) and (audit := self.audit()) is not None:
                 other.save_audit(audit)
+            if refused := [(row, name) for row, names in self.read().refused.items() for name in names]:
+                other.refuse(refused)
         elif keep and lines:
             other._layers.notes.append(f"{path} has other classes, so your earlier labels were not added")
         return other
@@ -402,13 +427,13 @@ class Record:
 
     def _remember_given(self, table: Table | None) -> None:
         last = self.finder.defaults.last
-        self._remember_objects()
+        self.remember_objects()
         if self.own and (table is None or table.is_file):
             given = None if table is None or table.is_at(last) else table.place
             with suppress(OSError):  # labels can be used where nothing can be written
                 self._places.remember_given(given, self.finder.columns_in(table) if table else {})
 
-    def _remember_objects(self) -> None:
+    def remember_objects(self) -> None:
         """Let the run use these masks or boxes when a command names none."""
         if self.own and self._loaded is not None and self._loaded.settings.data.objects:
             with suppress(OSError):  # labels can be used where nothing can be written

@@ -62,7 +62,28 @@ def comparisons(
     shares_in: Callable[[Names], dict[str, SampleFigures]], batch_column: str = "",
 ) -> dict[str, Comparison]:  # fmt: skip
     """Compare the conditions in all ``ways`` that may name any. ``shares_in`` estimates those of samples."""
-    found, named = dict[str, Comparison](), {*CONDITIONS}
+    found = dict[str, Comparison]()
+    for way, unit in compared_ways(ways, classes, batch_column).items():
+        conditions, parts = ways[way], []
+        samples = {name: dict[str, SampleFigures]() for name in sorted(set(conditions) - {""}, key=natural)}
+        if unit is not None:
+            parts = ways[unit]
+            if _is_crossed(conditions, parts):
+                parts = list(map(_path, conditions, parts))
+            condition_of = dict(zip(parts, conditions, strict=True))
+            for part, figures in shares_in(parts).items():
+                if part and condition_of[part] and figures["classes"]:
+                    samples[condition_of[part]][part] = figures
+        images = Counter(compress(parts, is_counted))
+        found[way] = _compared(samples, images, unit)
+    return found
+
+
+def compared_ways(
+    ways: Mapping[str, Names], classes: Collection[str], batch_column: str = ""
+) -> dict[str, str | None]:
+    """Return the ``ways`` that name conditions, each with the way that names its samples, if any."""
+    found, named = dict[str, str | None](), {*CONDITIONS}
     if not named.isdisjoint(level_columns([heading(batch_column)])):
         named.add(BATCH)
     for way in (CONDITION, *_NAMED, *_TOPS, "subfolder"):
@@ -75,22 +96,10 @@ def comparisons(
         unit = _unit(ways, way, classes)
         are_samples = unit is None or divide_alike(conditions, ways[unit])
         are_samples |= unit == "scene" and _are_numbered(names)
-        are_samples |= any(
-            divide_alike(conditions, ways[one["unit"]]) for one in found.values() if one["unit"]
-        )
+        are_samples |= any(divide_alike(conditions, ways[one]) for one in found.values() if one)
         if are_samples and way not in named and not any(map(_is_reference, names)):
             continue  # these folders or batches are the samples themselves
-        samples, parts = {name: dict[str, SampleFigures]() for name in names}, []
-        if unit is not None:
-            parts = ways[unit]
-            if _is_crossed(conditions, parts):
-                parts = list(map(_path, conditions, parts))
-            condition_of = dict(zip(parts, conditions, strict=True))
-            for part, figures in shares_in(parts).items():
-                if part and condition_of[part] and figures["classes"]:
-                    samples[condition_of[part]][part] = figures
-        images = Counter(compress(parts, is_counted))
-        found[way] = _compared(samples, images, unit)
+        found[way] = unit
     return found
 
 

@@ -83,6 +83,7 @@ def _from_record(
             raise _no_labels(source, notes)
         result = from_saved(file, source.inputs, outputs, source, saved=saved)
         result.notes += [*notes, *about]
+        record.remember_objects()
         return result
     for table in record.tables:
         outputs.spare(table)
@@ -105,6 +106,7 @@ def _from_record(
             f"classify: labelled images were changed while it ran ({some(changed)}), and may no longer fit "
             "their labels; nothing was written, so run it again"
         )
+    record.remember_objects()
     if labels is not None and classifier in (None, NONE):
         record.remember_given()
         metadata = replace(metadata, run_table=table_digest(source))
@@ -129,7 +131,7 @@ def _from_record(
 
 def _has_usual_labels(source: ImageSource, record: Record) -> bool:
     """Whether `classify` would read the same images and labels from now on, if it were given only the run."""
-    labels, remembered = source.inputs.labels, {"name", "dir", "batch"}
+    labels, remembered = source.inputs.labels, {"name", "dir", "batch", "objects"}
     if labels is not None:
         if is_in_memory(labels) or not record.tables:
             return False

@@ -75,6 +75,8 @@ def _predicted_by(
     scores = torch.zeros(len(pool.rows), solution.weights.shape[1])
     for places in torch.from_numpy(~known.labels.known[pool.rows]).nonzero()[:, 0].split(32_768):
         scores[places] = solution.scores(space, places)
+    if known.refused:
+        scores = known.take(pool.rows).without_refused(scores)
     return _classes(scores.argmax(1).numpy(), pool.rows, known), _column(
         lead(scores).numpy(), pool.rows, known
     )

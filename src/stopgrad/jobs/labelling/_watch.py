@@ -3,11 +3,13 @@
 import hashlib
 import os
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from stopgrad.data.finding.folder_files import list_files
+from stopgrad.data.finding.folder_files import NO_INPUT, list_files
+from stopgrad.data.objects.formats import tables
+from stopgrad.data.objects.pairing import FORMATS
 from stopgrad.data.objects.store import Objects
 from stopgrad.errors import UsageError
 
@@ -19,19 +21,31 @@ class FolderWatch:
     """Watches the folder of the ``images``, if they are on a disk, and the ``others`` that the page writes.
 
     Attributes:
+        seen: a hash of all that could be found instead: any file among those of the objects, and the run's
+            ``links``, which say where these are.
         listing: a hash of the images' names, sizes and times, as of the last `look`. It includes the files
             from which any objects of their ``store`` were read.
     """
 
-    def __init__(self, images: Path | None, others: Iterable[Path], store: object = None) -> None:
+    def __init__(
+        self, images: Path | None, others: Iterable[Path], store: object = None, links: Path | None = None
+    ) -> None:
         self._cwd = Path.cwd()
         self._masks = list(map(self._absolute, store.sources.files)) if isinstance(store, Objects) else []
-        self._images = images and self._absolute(images)
-        places = map(self._absolute, filter(None, (images, *others)))
+        self._images, self._others = images and self._absolute(images), set(map(self._absolute, others))
+        self._objects = self._links = None
+        if isinstance(store, Objects):
+            self._objects, self._links = self._absolute(store.sources.place), links and self._absolute(links)
+        places = map(self._absolute, filter(None, (images, *self._others)))
         folders = sorted({folder for place in places for folder in (place, *place.parents)})
         self._identities = {folder: own for folder in folders if (own := _identity(folder))}
         self._due, self._missed = 0.0, list[Path]()
-        self.listing = self._listed()
+        self.listing, self.seen = self._listed()
+
+    def go_on_from(self, earlier: "FolderWatch") -> None:
+        """Count changes from the last look of an ``earlier`` watch, as finding the images may miss one."""
+        if (self._images, self._objects, self._links) == (earlier._images, earlier._objects, earlier._links):
+            self.seen = earlier.seen
 
     def check(self) -> None:
         """Raise `UsageError` if a folder is no longer in its place. Writing there would create it again."""
@@ -40,10 +54,10 @@ class FolderWatch:
 
     def look(self, at_once: bool = False) -> bool:
         """Return whether anything has changed since the last look. The images are listed now and then."""
-        before, self._missed = (self._missed, self.listing), self._moved()
+        before, self._missed = (self._missed, self.listing, self.seen), self._moved()
         if not self._missed and (at_once or time.monotonic() >= self._due):
-            self.listing = self._listed()
-        return before != (self._missed, self.listing)
+            self.listing, self.seen = self._listed()
+        return before != (self._missed, self.listing, self.seen)
 
     def followed(self, path: Path) -> Path:
         """Return where a path of the project leads now; `UsageError` if a folder above it is gone."""
@@ -70,21 +84,41 @@ class FolderWatch:
                     return place
         return None
 
-    def _listed(self) -> str:
+    def _listed(self) -> tuple[str, str]:
+        began, digest, seen = time.monotonic(), hashlib.sha256(), hashlib.sha256()
+        for file in self._candidates():
+            with suppress(OSError):
+                seen.update(b"%a %d %d " % (file.name, (status := file.stat()).st_size, status.st_mtime_ns))
+        self._due = began + max(EVERY, (time.monotonic() - began) / SHARE)
         if self._images is None:
-            return ""
-        began, digest = time.monotonic(), hashlib.sha256()
+            return "", seen.hexdigest()
         try:
             files = list_files(self._images, every=False)[0]
         except (OSError, UsageError):  # finding the images again will say what is wrong
-            return ""
+            return "", seen.hexdigest()
         for column in (*files.paths.columns("").values(), files.size, files.changed):
             digest.update(column.tobytes())
+        seen.update(digest.digest())
         for file in self._masks:
             with suppress(OSError):  # one that is gone changes the hash too
                 digest.update(b"%d %d " % ((status := file.stat()).st_size, status.st_mtime_ns))
         self._due = began + max(EVERY, (time.monotonic() - began) / SHARE)
-        return digest.hexdigest()[:16]
+        return digest.hexdigest()[:16], seen.hexdigest()
+
+    def _candidates(self) -> Iterator[Path]:
+        """Yield the links, and the files that may have objects. Other tables may be the page's own."""
+        yield from filter(None, [self._links, *self._masks])
+        for folder, below, names in os.walk(self._objects) if self._objects else ():
+            inner = (Path(folder, name) for name in sorted(below) if not name.startswith("."))
+            below[:] = [
+                one.name for one in inner if one not in self._others and not (one / NO_INPUT).exists()
+            ]
+            yield from (Path(folder, name) for name in sorted(names) if _has_objects(name))
+
+
+def _has_objects(name: str) -> bool:
+    suffix = os.path.splitext(name)[1].lower()
+    return not name.startswith(".") and any(suffix in kind.SUFFIXES for kind in FORMATS if kind is not tables)
 
 
 def _identity(folder: Path) -> tuple[int, int] | None:

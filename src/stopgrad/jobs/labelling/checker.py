@@ -7,7 +7,7 @@ labels, since `classify` would give another.
 
 import copy
 from collections.abc import Callable, Sequence
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from threading import RLock
 from typing import Any, NamedTuple
 
@@ -18,6 +18,7 @@ from stopgrad.classifiers.audit import Audit
 from stopgrad.classifiers.checking import AUDIT, CHECK, DONE, Checking, Recall, has_enough
 from stopgrad.classifiers.labels import Ints, Labels
 from stopgrad.classifiers.trust import ClassFigures, is_easy
+from stopgrad.errors import UsageError
 from stopgrad.jobs.labelling.checks import Forecast, save_draws
 from stopgrad.labels.known import KnownLabels
 from stopgrad.labels.record import Record
@@ -70,6 +71,9 @@ class Checker:
             if forecast is not None:
                 self.forecast, self._fitted_to = forecast, known
             self.is_due = False
+            if (audit := self._record.audit()) and audit.table:
+                with self._record.drawing():
+                    self._release()
 
     def aim_at(self, accuracy: float, find: Sequence[str] | None = None) -> None:
         """Name the goal, as for an `Audit`. One that is under way goes on, by default with its ``find``."""
@@ -108,9 +112,19 @@ class Checker:
         return {"to_check": figures["to_check"], "to_audit": figures["to_audit"], "usual": is_usual and usual}
 
     def drawn(self) -> Ints:
-        """Return the rows that the audit has drawn. No class may be suggested for them."""
-        table = None if (audit := self._record.audit()) is None else audit.table
-        return np.empty(0, np.int64) if table is None else table.drawn[table.drawn >= 0]
+        """Return the rows that the audit has drawn and needs. No class may be suggested for them."""
+        if (audit := self._record.audit()) is None or (table := audit.table) is None:
+            return np.empty(0, np.int64)
+        rows = table.drawn[table.drawn >= 0]
+        return rows[self._record.read().labels.known[rows]] if self.figures()["stage"] == DONE else rows
+
+    def _release(self) -> None:
+        """Give up a finished audit's unused draws, since an answer to one would leave a gap before it."""
+        if self.figures()["stage"] == DONE and (audit := copy.copy(self._record.audit())) and audit.table:
+            table, audit.table = audit.table, audit.table.without_unused(self._record.read().labels)
+            if audit.table is not table:
+                with suppress(OSError, UsageError):  # the project may be read-only
+                    self._record.save_audit(audit)
 
     def figures(self) -> dict[str, Any]:
         """Return the ``stage``, and as much of the `TableFigures` as is known."""
@@ -155,6 +169,7 @@ class Checker:
                     save_draws(self._record, aim, table, forecast.rows)
                 places = table.waiting(checking.labels)[:count]
             else:
+                self._release()
                 return CheckRound(stage)
             self.is_due |= added is None or added >= max(count, GROWTH * labels.known.sum())
             return CheckRound(stage, tuple(forecast.rows[places].tolist()), name)

@@ -5,13 +5,16 @@ Images are named by their ids, since the rows change when the folder does.
 
 import itertools
 import time
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence, Set
 from contextlib import suppress
 from dataclasses import dataclass, field
+from pathlib import Path
 from threading import RLock
 from typing import Any
 
 from stopgrad.classifiers.labels import SKIPPED, Entry, Labels
+from stopgrad.data.finding.data_names import folder_of
+from stopgrad.data.finding.set_aside import paths_aside, write_aside
 from stopgrad.data.labels.tracking.table import Conflict
 from stopgrad.data.usual_names import counted
 from stopgrad.errors import UsageError
@@ -31,6 +34,8 @@ class Answer:
         before, stamp: its label and its `Labelling.stamp` when it was shown. No stamp fits any file.
         is_typed: whether the label may begin a class. One from a button must still be a class.
         refuses: a class that it does not have. Without a label, its entry then stays as it is.
+        is_ruled_out: whether the person has said so of this very image, and has not just passed it over. Only
+            then is it saved, and the results give the image another class.
     """
 
     id: str
@@ -40,6 +45,7 @@ class Answer:
     stamp: str = ""
     is_typed: bool = True
     refuses: str = ""
+    is_ruled_out: bool = False
 
 
 @dataclass(frozen=True)
@@ -52,6 +58,8 @@ class Edit:
         orders: the order of the classes' keys before and after it.
         stamps: of all images that it is about, in the order in which they were shown.
         refused: the class that some of these are not of.
+        ruled_out: those of the latter that were saved.
+        aside: the paths that were set aside before and after it.
     """
 
     number: int
@@ -60,6 +68,8 @@ class Edit:
     orders: tuple[list[str], list[str]]
     stamps: dict[str, str]
     refused: dict[str, str] = field(default_factory=dict)
+    ruled_out: dict[str, str] = field(default_factory=dict)
+    aside: tuple[Set[str], Set[str]] = frozenset(), frozenset()
 
 
 class Editor:
@@ -103,10 +113,15 @@ class Editor:
                 "disputed": len(work.record.disputed()),
             }
 
-    def refused(self, name: str) -> set[str]:
-        """Return the images that the person has said are not of a class."""
+    def refused(self, work: Labelling, name: str) -> set[str]:
+        """Return the images that the person has ruled out for a class, or has passed over."""
         with self._lock:
-            return {image for edit in self._done for image, own in edit.refused.items() if own == name}
+            saved = {
+                work.record.ids[row] for row, names in work.record.read().refused.items() if name in names
+            }
+            return saved | {
+                image for edit in self._done for image, own in edit.refused.items() if own == name
+            }
 
     def recent(self, count: int) -> list[str]:
         """Return the images that were answered last, the latest first."""
@@ -132,10 +147,13 @@ class Editor:
                 if one.refuses and one.refuses == _entry(before, record.row_of[one.id]).label != one.before:
                     raise Conflict(f"Not saved: {one.id} has meanwhile been labelled '{one.refuses}'.")
             refused = {one.id: one.refuses for one in answers if one.refuses}
-            refused = {image: own for image, own in refused.items() if image not in self.refused(own)}
+            earlier = {name: self.refused(work, name) for name in set(refused.values())}
+            refused = {image: own for image, own in refused.items() if image not in earlier[own]}
+            ruled_out = {one.id: one.refuses for one in answers if one.is_ruled_out and one.id in refused}
             rows = {record.row_of[one.id]: one for one in answers if one.label or not one.refuses}
             changes = {row: Entry(one.label, one.asked) for row, one in rows.items()}
-            edit = self._save(work, changes, {row: one.before for row, one in rows.items()}, stamps, refused)
+            seen = {row: one.before for row, one in rows.items()}
+            edit = self._save(work, changes, seen, stamps, refused, ruled_out)
             labels = record.read().labels
             if kept := sum(not entry.label and labels.known[row] for row, entry in changes.items()):
                 return f"A subfolder or another table still gives {counted(int(kept), 'image')} a label."
@@ -152,7 +170,17 @@ class Editor:
             self._add(work, saved, labels, order, verb.format(old, name))
             if name not in labels.classes:
                 work.checker.follow(old, name)
+                if rows := [row for row, names in work.record.read().refused.items() if old in names]:
+                    work.record.refuse((row, name) for row in rows)  # the old name stays, for an undo
             return name
+
+    def set_aside(self, work: Labelling, change: Callable[[set[str]], set[str]], words: str) -> None:
+        """Give the paths that are set aside a ``change``."""
+        with self._lock:
+            if (aside := _change_aside(work, change))[0] != aside[1]:
+                order = work.record.class_order()
+                self._done.append(Edit(next(self._numbers), words, {}, (order, order), {}, aside=aside))
+                self._undone.clear()
 
     def settle(self, work: Labelling, images: Collection[str] | None, use_page: bool) -> None:
         """Choose the page's answer or the table's for disputed images, by default for all."""
@@ -192,17 +220,26 @@ class Editor:
                 return f"{verb}: {target[-1].words}."
             if not source or source[-1].number != number:
                 raise Conflict("Nothing was changed, because another tab has gone on. Look again.")
-            edit, row_of = source[-1], work.record.row_of
+            edit = source[-1]
+            rows = work.record.rows_now(edit.stamps).items()
+            row_of = {image: row for image, row in rows if work.stamp(row) == edit.stamps[image]}
             entries = {
-                image: (new, old) if back else (old, new)
+                row_of[image]: (new, old) if back else (old, new)
                 for image, (old, new) in edit.entries.items()
-                if image in row_of and work.stamp(row_of[image]) == edit.stamps[image]
+                if image in row_of
             }
             changes, before = _applicable(work, entries)
             now, then = edit.orders[::-1] if back else edit.orders
             _check_settled(work)
             if changes:
                 work.record.save(changes, before, then if work.record.class_order() == now else None, True)
+            if ruled_out := [
+                (row_of[image], own) for image, own in edit.ruled_out.items() if image in row_of
+            ]:
+                work.record.refuse(ruled_out, holds=not back)
+            if any(edit.aside):
+                leaving, coming = edit.aside[::-1] if back else edit.aside
+                _change_aside(work, lambda paths: paths - (leaving - coming) | (coming - leaving))
             target.append(source.pop())
             left = len(edit.entries) - len(changes)
             if left and not changes:
@@ -212,16 +249,20 @@ class Editor:
 
     def _save(
         self, work: Labelling, changes: Mapping[int, Entry], before: Mapping[int, str],
-        stamps: dict[str, str] | None = None, refused: dict[str, str] | None = None, exactly: bool = False,
+        stamps: dict[str, str] | None = None, refused: dict[str, str] | None = None,
+        ruled_out: dict[str, str] | None = None, exactly: bool = False,
     ) -> Edit | None:  # fmt: skip
         order, labels = work.record.class_order(), work.record.read().labels
         if changes:
             work.record.save(changes, before, order, exactly)
-        return self._add(work, changes, labels, order, stamps=stamps, refused=refused)
+        if ruled_out:
+            work.record.refuse((work.record.row_of[image], name) for image, name in ruled_out.items())
+        return self._add(work, changes, labels, order, stamps=stamps, refused=refused, ruled_out=ruled_out)
 
     def _add(
         self, work: Labelling, rows: Collection[int], before: Labels, order: list[str], words: str = "",
         stamps: dict[str, str] | None = None, refused: dict[str, str] | None = None,
+        ruled_out: dict[str, str] | None = None,
     ) -> Edit | None:  # fmt: skip
         """Add to the history what has become of some rows, if anything has."""
         record, after = work.record, work.record.read().labels
@@ -230,8 +271,11 @@ class Editor:
         if not entries and not refused:
             return None
         stamps = stamps or {record.ids[row]: work.stamp(row) for row in rows}
-        words = words or _in_words(entries, len(refused or ()))
-        edit = Edit(next(self._numbers), words, entries, (order, record.class_order()), stamps, refused or {})
+        words, orders = (
+            words or _in_words(entries, refused or {}, ruled_out or {}),
+            (order, record.class_order()),
+        )
+        edit = Edit(next(self._numbers), words, entries, orders, stamps, refused or {}, ruled_out or {})
         self._done.append(edit)
         self._undone.clear()
         return edit
@@ -247,21 +291,35 @@ def _entry(labels: Labels, row: int) -> Entry:
     return Entry(labels.classes[labels.index[row]] if labels.index[row] >= 0 else "", str(labels.asked[row]))
 
 
+def _change_aside(work: Labelling, change: Callable[[set[str]], set[str]]) -> tuple[set[str], set[str]]:
+    """Return the paths that are set aside before and after a change."""
+    if not isinstance(root := folder_of(work.record.settings), Path):
+        raise UsageError("Only whole files in a folder on this machine can be set aside.")
+    try:
+        write_aside(root, after := change(before := paths_aside(root)))
+    except OSError as error:
+        raise UsageError(f"Not saved: {root}: {error.strerror}") from error
+    return before, after
+
+
 def _applicable(
-    work: Labelling, entries: Mapping[str, tuple[Entry, Entry]]
+    work: Labelling, rows: Mapping[int, tuple[Entry, Entry]]
 ) -> tuple[dict[int, Entry], dict[int, str]]:
     """Return the arguments of `Record.save` for the images that still have the first of their two labels."""
-    labels, row_of = work.record.read().labels, work.record.row_of
-    rows = {row_of[image]: both for image, both in entries.items() if image in row_of}
+    labels = work.record.read().labels
     changes = {row: new for row, (old, new) in rows.items() if _entry(labels, row).label == old.label}
     return changes, {row: rows[row][0].label for row in changes}
 
 
-def _in_words(entries: Mapping[str, tuple[Entry, Entry]], refused: int) -> str:
+def _in_words(
+    entries: Mapping[str, tuple[Entry, Entry]], refused: Collection[str], ruled_out: Mapping[str, str]
+) -> str:
     names = {new.label for _, new in entries.values()}
     what = next(iter(entries)) if len(entries) == 1 else counted(len(entries), "image")
+    if not entries and ruled_out:
+        return f"“not {next(iter(ruled_out.values()))}” for {counted(len(ruled_out), 'image')}"
     if not entries:
-        return f"{counted(refused, 'image')} passed over"
+        return f"{counted(len(refused), 'image')} passed over"
     if names == {""}:
         had_labels = any(old.label for old, _ in entries.values())
         return f"removing the label of {what}" if had_labels else f"“unsure” for {what}"

@@ -31,6 +31,8 @@ from stopgrad.jobs.labelling.sampler import Sampler
 from stopgrad.jobs.reports import stop_scoring_subfolders
 from stopgrad.labels.known import KnownLabels
 from stopgrad.labels.record import Record
+from stopgrad.runs.whereabouts import Whereabouts
+from stopgrad.stored.run import RunFolder
 
 
 class Labelling:
@@ -56,6 +58,7 @@ class Labelling:
             images if isinstance(images, Path) else None,
             [self.folder, record.path.parent],
             record.images.part.store,
+            RunFolder(self.folder).places if record.own and isinstance(encoder, ImageSource) else None,
         )
         if isinstance(encoder, ImageSource):
             self.supply = Supply.of(encoder)
@@ -71,7 +74,7 @@ class Labelling:
         """Begin with a run. A table in a bucket or in another form is only read; the run's is written."""
         source, record = ImageSource.labelled(inputs, writing=True)
         earlier.begin(source, record, classifier)
-        return cls(source.inputs, record, source)
+        return cls(_following_run(source), record, source)
 
     @classmethod
     def of_new_run(cls, new: NewRun, labels: LabelsLike) -> "Labelling":
@@ -88,6 +91,11 @@ class Labelling:
 
     def reopened(self) -> "Labelling":
         """Find the images again, wherever the project is now. Use the run if it has been finished."""
+        work = self._found_again()
+        work.watch.go_on_from(self.watch)
+        return work
+
+    def _found_again(self) -> "Labelling":
         follow, run = self.watch.followed, self.watch.followed(self.inputs.run)
         labels: LabelsLike = follow(self.record.path)
         if not follow(self.record.path).exists():
@@ -186,3 +194,13 @@ class Labelling:
         if last is None or last.known is not known or last.pool is not pool:
             last = self._preview = preview_of(pool, known)
         return last
+
+
+def _following_run(source: ImageSource) -> Inputs:
+    """Return the inputs without the objects if the run has kept these, so that those it gets later hold."""
+    inputs, loaded = source.inputs, source.loaded
+    if source.own and "objects" in inputs.data:
+        kept = Whereabouts.of(loaded.folder, loaded.settings.data).objects
+        if kept is not None and kept.resolve() == Path(str(source.settings.objects)).expanduser().resolve():
+            return inputs.with_data({name: one for name, one in inputs.data.items() if name != "objects"})
+    return inputs

@@ -46,6 +46,7 @@ class Overview:
         confidence = torch.full(index.shape, torch.nan)
         if (scores := self._scores(torch.arange(len(index)))) is None:
             return Guesses(labels.classes, index, confidence)
+        scores = self._inside.without_refused(scores)
         if held is not None:
             confidence = fit_from(labels, held).confidence(lead(scores)).where(is_open, torch.nan)
         return Guesses(labels.classes, scores.argmax(1).where(is_open, index), confidence)

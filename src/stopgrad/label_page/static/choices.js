@@ -70,12 +70,14 @@ export class Conditions {
     const sizes = new Map();
     for (const condition of this.#samples.map((name) => of.get(name)).filter(Boolean)) sizes.set(condition, (sizes.get(condition) ?? 0) + 1);
     const names = isHere ? [...sizes].map(([name, size]) => `${name} (${size})`) : [...new Set(named.map(([, name]) => name))];
+    const already = (found?.compared ?? []).map(([kind, own]) => `by ${kind} (${own.join(", ")})`);
     const left = this.#samples.filter((name) => !of.has(name)).length, noun = found?.noun;
     this.element.hidden = this.#samples.length < 2;
-    write(this.title, `Compare conditions${names.length ? `: ${names.join(", ")}` : ""}`);
+    write(this.title, `Compare conditions${names.length + already.length ? `: ${[...names, ...already].join(", ")}` : ""}`);
     const rest = sizes.size && left ? ` Without a condition, and so not compared: ${counted(left, noun)}.` : "";
+    const other = already.length ? `The report already compares ${already.join(", and ")}. ` : "";
     write(this.about, isHere
-      ? `Name the condition of each ${noun}, and the report compares them. Each needs ${FEWEST} or more. One called “control” or “placebo” is the reference.${rest}`
+      ? `${other}Name the condition of each ${noun}, and the report compares them. Each needs ${FEWEST} or more. One called “control” or “placebo” is the reference.${rest}`
       : `They are named for each ${by}. Choose that above to change them.`);
     const shown = isHere ? this.#samples.slice(0, FIELDS) : [];
     redraw(this.fields, [this.#by, shown], () => shown.map((name) => make("label", {}, make("span", {}, name), field({ name }))));

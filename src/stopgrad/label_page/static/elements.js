@@ -20,6 +20,15 @@ export const swatch = (colour) => make("i", { className: "swatch", style: `backg
 /** The name of a class after its colour. */
 export const named = (name) => make("span", { className: "named" }, swatch(store.colourOf(name)), name);
 
+/** Shortens names that are longer than so many `letters` to where they begin to differ, by leaving out the words that all begin with. */
+export function whereTheyDiffer(names, letters) {
+  if (names.length < 2 || names.every(({ length }) => length <= letters)) return names;
+  let same = names[0];
+  for (const name of names) while (!name.startsWith(same)) same = same.slice(0, -1);
+  const word = same.match(/[\p{L}\d]{0,4}$/u).index;
+  return word < 4 ? names : names.map((name) => `…${name.slice(word)}`);
+}
+
 /** A note of the commands as a sentence. A file's name at its start keeps its case. */
 export function sentence(words) {
   return note(words.replace(/^[a-z](?=[a-z]* )/, (letter) => letter.toUpperCase()).replace(/[^.]$/, "$&."));

@@ -24,18 +24,18 @@ function explanation(image) {
 
 export function enlarge(image) {
   const { bands, tiled } = store.state, { id } = image;
-  const around = make("input", { type: "checkbox" }), contrast = make("input", { type: "checkbox" });
+  const around = make("input", { type: "checkbox" }), contrast = make("input", { type: "checkbox" }), marked = make("input", { type: "checkbox", checked: true });
   const band = make("select", {}, new Option("all", 0), ...Array.from({ length: bands }, (_, i) => new Option(i + 1)));
   const large = picture(image, SIDE);
   const onchange = () => {
-    large.src = pictureAddress(image, SIDE, { band: band.value, stretch: contrast.checked, around: around.checked });
+    large.src = pictureAddress(image, SIDE, { band: band.value, stretch: contrast.checked, around: around.checked, marked: marked.checked });
   };
   const dialog = showDialog(
     { className: "enlarged", ariaLabel: id, onchange },
     buttons(
       button("Close", "Escape", () => dialog.close()),
       make("label", { hidden: bands === 1 }, "Band ", band), make("label", {}, contrast, " More contrast"),
-      make("label", { hidden: !tiled }, around, " Surroundings"),
+      make("label", { hidden: !tiled }, around, " Surroundings"), make("label", { hidden: store.state.noun !== "object" }, marked, " Outline"),
       link(`Similar ${store.state.noun}s`, pageAddress("search", { id }), { hidden: isBlind(image) }),
       link("Show in its field", pageAddress("field", { id }), { hidden: isBlind(image) || store.state.noun !== "object" }),
     ),

@@ -9,6 +9,7 @@ import { go, store } from "./store.js";
 import { fit, Tile } from "./tile.js";
 
 const EMPTY = { images: [] }; // the page until one has been found
+const FAILED = { images: [] }; // and if none has come
 const FOR_ONE = [300, 0.5], FOR_MANY = [600, 0.9]; // see Sight
 const AHEAD = 5; // pictures that are loaded before their turn
 const STEPS = 50; // edits whose grid comes back when they are undone
@@ -137,10 +138,12 @@ export class Grid {
         if (!found[1].length && turn === this.#turn) found = await this.#ready({ ...await this.source.find(this.start), start: this.start });
       } catch (error) {
         if (turn === this.#turn) store.error ||= error.message;
+        found = [FAILED, []];
       }
       if (turn !== this.#turn) return;
       this.isLoading = false;
       this.#show(...found, kept.seen);
+      if (this.page === FAILED) return; // what was kept comes back with the server
       if (!kept.selected) this.#selected = new Set(this.page.images.filter(({ id }) => (this.page.name || this.source.picker) && id === query.get("id")).map(keyOf));
       this.#keep();
       if (this.#hasNews) this.changedOutside({ labels: false });
@@ -161,6 +164,8 @@ export class Grid {
     const { images, isAlone } = page, { side } = this.#fit(isAlone ? 1 : images.length);
     const present = new Map(this.tiles.filter((one) => one.isAlone === Boolean(isAlone)).map((one) => [keyOf(one.image), one]));
     const tileOf = (image) => present.get(keyOf(image)) ?? new Tile(image, side, Boolean(isAlone));
+    // these load once they are scrolled to, so there is no waiting for them
+    if (this.source.picker) return [page, images.map((image) => present.get(keyOf(image)) ?? new Tile(image, side, false, true))];
     if (!isAlone) {
       const tiles = images.map(tileOf), readable = await Promise.all(tiles.map((one) => loaded(one.picture)));
       return [{ ...page, images: images.filter((_, at) => readable[at]) }, tiles.filter((_, at) => readable[at])];
@@ -283,7 +288,7 @@ export class Grid {
 
   /** Takes the labels of the selected images away. Those without one are not of the suggested class. */
   takeAway() {
-    return this.#save(() => this.#removable().map((one) => [one, one.label ? { label: "" } : { refuses: this.suggestion }]));
+    return this.#save(() => this.#removable().map((one) => [one, one.label ? { label: "" } : { refuses: this.suggestion, is_ruled_out: true }]));
   }
 
   goOn() {
@@ -405,7 +410,7 @@ export class Grid {
     if (!this.source) return;
     const { page, selection, suggestion, source } = this, { images, total, isAlone } = page, count = selection.length;
     if (!this.isLoading || page === EMPTY) {
-      const [heading, about] = store.state.fault ? ["Waiting", "The page goes on by itself once this is mended."] : this.isLoading ? ["Looking for images …", ""] : source.describe(page);
+      const [heading, about] = store.state.fault ? ["Waiting", "The page goes on by itself once this is mended."] : this.isLoading ? ["Looking for images …", ""] : page === FAILED ? ["The images have not come", "They are asked for again once the server answers."] : source.describe(page);
       this.heading.title = page.isVerbatim ? heading : worded(heading);
       write(this.heading, this.heading.title);
       write(this.about, source.picker ? about : worded(about));

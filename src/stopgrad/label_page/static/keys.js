@@ -18,7 +18,7 @@ function pressed(event, root, naming) {
   if (name === "Tab") naming.notePressed(name); // the Space that follows selects an image, and continues no name
   if (name === "Escape") document.activeElement.blur();
   if (kind === "text" || (kind === "empty" && name !== "Enter" && !name.startsWith("Control+")) || (kind === "control" && name === "Enter")) return;
-  if (isCharacter && naming.continues(name, event.timeStamp)) {
+  if ((isCharacter || name === "Enter") && naming.continues(name, event.timeStamp)) {
     event.preventDefault();
     return;
   }

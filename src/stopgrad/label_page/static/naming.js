@@ -106,14 +106,30 @@ export class Naming {
     this.#pressed = DIGITS.includes(key) ? { key, time, given: this.#given } : undefined;
   }
 
-  /** Whether a character shows that the last digit was the start of a name. Its answer is then taken back, and both go into the field. */
+  /**
+   * Whether a character or Enter shows that the last digit was the start of a name. Its answer is then taken back, and both go into the field.
+   * + and - are keys too. Unless a class is named with them, they zoom if nothing more is typed.
+   */
   continues(character, now) {
-    const { key, time, given } = this.#pressed ?? {}, text = key + character;
+    const { key, time, given, zoom } = this.#pressed ?? {}, isEnter = character === "Enter", text = isEnter ? key : key + character;
     const isOfClass = store.classes.some((name) => name.startsWith(text));
     const limit = CONTINUED.find(([kind]) => kind.test(character))?.[1] ?? (isOfClass ? CONTINUED.at(-1)[1] : 0);
     this.#pressed = undefined;
-    if (!key || now - time >= limit) return false;
+    clearTimeout(zoom);
+    if (zoom ? !/[\p{L} ]/u.test(character) : isEnter || !key || now - time >= limit) return false;
+    if (/[-+]/.test(character) && !store.classes.some((name) => /^\d[-+]/.test(name))) {
+      const pressed = { key: text, given }, sized = character === "+" ? this.grid.larger : this.grid.smaller;
+      pressed.zoom = setTimeout(() => {
+        if (this.#pressed !== pressed) return;
+        this.#pressed = undefined;
+        if (!sized.hidden) sized.click();
+      }, limit);
+      this.#pressed = pressed;
+      return true;
+    }
     this.#typed(text);
+    if (isEnter) this.#chosen = 0;
+    this.draw();
     this.field.focus();
     this.#takingBack = (async () => {
       const edit = await given;

@@ -83,7 +83,7 @@ export class Shares {
     else if (found.found.length) about += " The last two rows are from the audit, with 95 % confidence.";
     write(this.about, store.classes.length < 2 ? "First label images of two classes." : about);
     this.choices.hidden = store.classes.length < 2;
-    redraw(this.by, found?.ways, () => (found?.ways ?? []).map((way) => new Option(WAYS[way] ?? way, way)));
+    redraw(this.by, [found?.ways, found?.nouns], () => (found?.ways ?? []).map((way, at) => new Option(WAYS[way] ?? found.nouns[at], way)));
     if (found?.by && !this.isLoading && this.by.value !== found.by) this.by.value = found.by;
     redraw(this.counted, [store.state.classes], () => ["Count", ...store.classes.map((name) => make("label", {}, make("input", { type: "checkbox", value: name }), ` ${name}`))]);
     if (!store.isChanging) for (const box of this.counted.querySelectorAll("input")) box.checked = !without.includes(box.value);

@@ -15,6 +15,7 @@ export function go(to) {
 
 const EVERY = 1000; // ms between two looks at the server
 const YIELD = 1000; // ms for which the figures wait for the grid's images
+const READING = 8000; // ms for which a refusal outlasts the change that has caused it
 const SILENT = "The server does not answer. Start stopgrad label again.";
 const REPEATABLE = ["labels", "undo", "redo"]; // the server does these once, however often they arrive
 const pause = (time) => new Promise((resolve) => { setTimeout(resolve, time); });
@@ -27,13 +28,24 @@ class Store extends EventTarget {
   state = { classes: [], colours: [], counts: [] };
   summary = null;
   said = ""; // what the last change did
-  error = ""; // or why it failed
+  #error = "";
+  #saidAt = -Infinity; // the time of the last refusal, or of what the last change did
   silence = ""; // why the server cannot be reached
   isChanging = false;
   loading; // the latest load of the grid
   #kept = new Map();
   #turn = 0; // counts the changes, so that no earlier reply replaces their state
   #shown = {}; // the state that the grid has loaded its images for
+
+  /** Why the last change failed. */
+  get error() {
+    return this.#error;
+  }
+
+  set error(words) {
+    this.#error = words;
+    if (words) this.#saidAt = performance.now();
+  }
 
   get classes() {
     return this.state.classes.filter(Boolean);
@@ -114,6 +126,8 @@ class Store extends EventTarget {
     }).catch((error) => { this.error = error.status ? error.message : "No reply came, so this may not have been saved."; });
     const state = reply?.state ?? await this.get("state").catch(() => this.state);
     this.said = reply?.said ?? "";
+    if (["set_aside", "keep_one"].includes(path)) this.#saidAt = performance.now(); // the images change a moment later
+    else if (reply) this.#saidAt = -Infinity;
     this.#shown.revision = state.revision;
     this.#take(state);
     this.isChanging = false;
@@ -146,12 +160,12 @@ class Store extends EventTarget {
       this.silence = error.status === 403 ? error.message : SILENT; // a new server has a new token
     });
     if (state && turn === this.#turn && !this.isChanging) {
-      const before = this.#shown;
+      const before = this.#shown, isBack = Boolean(this.silence);
       this.silence = "";
       this.#take(state);
       this.#shown = { ...this.state };
-      const labels = ["revision", "listing", "fault"].some((key) => before[key] !== this.state[key]);
-      if (labels) Object.assign(this, { said: "", error: "" });
+      const labels = isBack || ["revision", "listing", "fault"].some((key) => before[key] !== this.state[key]);
+      if (labels && performance.now() - this.#saidAt > READING) Object.assign(this, { said: "", error: "" });
       if (labels || before.version !== state.version) this.emit("outside", { labels, files: before.listing !== state.listing });
     }
     this.emit("change");

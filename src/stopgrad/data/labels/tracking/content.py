@@ -96,6 +96,11 @@ class Contents:
             name: now for name, now in self._followed[1].items() if now in self.row_of and now not in named
         }
 
+    def rows_now(self, names: Collection[str]) -> dict[str, int]:
+        """Return the rows of those of some ids that are still there, be it as objects with other outlines."""
+        now = {name: name for name in names if name in self.row_of} | self.follow(names)
+        return {name: self.row_of[present] for name, present in now.items()}
+
     def status(self, row: int) -> Status:
         """Return the present status of an image's file; the default if it has none."""
         if (path := self._path(row)) is None:

@@ -15,6 +15,7 @@ from pathlib import Path
 
 from stopgrad._utils.files import write_text
 from stopgrad.data.files.storage import Place, Stamp, exists, is_folder, resolved, stamp_of
+from stopgrad.data.finding.set_aside import paths_aside
 from stopgrad.data.labels.interpreter import LabelTable, same
 from stopgrad.data.labels.tables.label_table import about_segmentation
 from stopgrad.data.labels.tables.sheet import OF_MAPS, Sheet, as_text, csv_text, is_new
@@ -488,6 +489,9 @@ class Table:
             changed = sum(not (line.key or now).endswith(now.rpartition("/")[2]) for line, now in kept)
             if changed or any(line.label for line in lost):
                 yield f"{table}: {about_segmentation(changed, sum(bool(line.label) for line in lost))}"
+        if missing and isinstance(root := self._scope.contents.root, Path):
+            aside = paths_aside(root)
+            missing = [line for line in missing if line.name not in aside]
         if missing:
             names = (line.name if line.at is None else f"{line.key} (line {line.at + 1})" for line in missing)
             yield f"{table}: {counted(len(missing), 'row')} without a file: {some(names)}"

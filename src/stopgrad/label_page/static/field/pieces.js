@@ -4,10 +4,12 @@ import { address } from "../store.js";
 
 const SIDE = 512; // px of a piece, as on the server
 const AT_ONCE = 2; // requests. A browser has six connections, and an answer must never wait for one
+const AGAIN = 3000; // ms after which a piece that has failed is asked for again
 const KEPT = 300; // pieces
 
 export class Pieces {
   #images = new Map(); // by their addresses, the last used last
+  #failed = new Set(); // addresses
   #wanted = [];
   #loading = 0;
 
@@ -32,8 +34,8 @@ export class Pieces {
         for (let x = Math.floor(Math.max(0, box[0]) / side) * side; x < Math.min(width, box[2]); x += side) {
           const source = address("piece", { file, stamp, level, x, y, band }), image = this.#images.get(source);
           if (image) this.#images.set(this.#images.delete(source) && source, image);
+          hasFailed ||= this.#failed.has(source);
           if (image?.naturalWidth) context.drawImage(image, x, y, Math.min(side + seam, width - x), Math.min(side + seam, height - y));
-          else if (image?.hasFailed) hasFailed = true;
           else if (!image && level === finest) this.#wanted.push(source);
         }
       }
@@ -48,7 +50,10 @@ export class Pieces {
       this.#loading += 1;
       this.#images.set(src, image);
       if (this.#images.size > KEPT) this.#images.delete(this.#images.keys().next().value);
-      image.decode().catch(() => { image.hasFailed = true; }).then(() => {
+      image.decode().then(() => this.#failed.delete(src), () => {
+        this.#failed.add(src);
+        setTimeout(() => this.#images.delete(src) && this.arrived(), AGAIN);
+      }).then(() => {
         this.#loading -= 1;
         this.#load();
         this.arrived();

@@ -12,7 +12,7 @@ const CLOSE = 60, CLOSEST = 24; // px of an object that is zoomed to, and of one
 const middleOf = ({ x, y, width, height }) => [x + (width || 1) / 2, y + (height || 1) / 2];
 
 /**
- * A `field` has a `file`, a `stamp`, a `width`, a `height` and `objects`. Each has its box, perhaps `runs`, and a `colour`. One that
+ * A `field` has a `file`, a `stamp`, a `width`, a `height`, the `reach` of a point, and `objects`. Each has its box, perhaps `runs`, and a `colour`. One that
  * `isAnswered` is filled. The `place` is the middle of the view in the field's pixels, and the level of its zoom.
  */
 export class FieldView {
@@ -108,10 +108,10 @@ export class FieldView {
 
   /** The smallest object at a point, or else the nearest one. */
   objectAt(point) {
-    const [x, y] = this.#inField(point), reach = REACH / this.scale, context = this.#base.getContext("2d");
+    const [x, y] = this.#inField(point), reach = Math.max(REACH / this.scale, this.field.reach), context = this.#base.getContext("2d");
     const off = (one) => Math.hypot(Math.max(0, one.x - x, x - one.x - one.width), Math.max(0, one.y - y, y - one.y - one.height));
     const away = (one) => Math.hypot(middleOf(one)[0] - x, middleOf(one)[1] - y);
-    const near = this.field.objects.filter((one) => Math.abs(one.x - x) <= one.width + reach && off(one) <= reach);
+    const near = this.field.objects.filter((one) => Math.abs(one.x - x) <= one.width + reach && off(one) <= (one.width ? REACH / this.scale : reach));
     context.resetTransform();
     const hit = near.filter((one) => !off(one) && (!one.runs?.length || context.isPointInPath(one.path ??= contour(one), x, y)));
     // a box within another can be reached only if the smaller one wins; boxes that overlap a little share their corner

@@ -1,11 +1,12 @@
 // Images that need no class to be found: a part of the map, poor images, duplicates, and those that were answered last.
 import { make } from "../../page.js";
-import { button, counted, note, number, write } from "../elements.js";
+import { button, counted, note, number, whereTheyDiffer, write } from "../elements.js";
 import { partOfMap } from "../map.js";
 import { store } from "../store.js";
 import { PAGE, pageOf, Source } from "./source.js";
 
 export const SELECT = "Select images, and give them a class.";
+const LETTERS = 12; // of a name that fit below a tile
 const KINDS = {
   contrast: ["blank", "The blankest images", "The number is the contrast."],
   sharpness: ["blurred", "The most blurred images", "The number is the sharpness."],
@@ -84,18 +85,28 @@ export class Poor extends Source {
 
 export class Duplicates extends Source {
   hasCaptions = true;
-  aside = button("", "", () => store.change("set_aside", this.unwanted), { title: "Results no longer count them. The files stay where they are." });
+  aside = button("", "", () => this.setAside(), { title: "Results no longer count them. The files stay where they are." });
   back = button("", "", () => store.change("set_aside", []));
   controls = [this.aside, this.back];
+  #spare = 0; // the copies that "Keep one" would set aside
+  #counted; // the revision of the labels that they were counted for
 
-  /** The selected images, or else all but one of each group. */
-  get unwanted() {
-    const { selection, page } = this.grid;
-    return selection.length ? selection.map(({ id }) => id) : page?.extra ?? [];
+  /** The server chooses what to keep, since it has the latest labels. */
+  setAside() {
+    const ids = this.grid.selection.map(({ id }) => id);
+    return ids.length ? store.changeInTurn("set_aside", () => ids) : store.changeInTurn("keep_one", () => ({}));
   }
 
-  draw() {
-    const count = this.unwanted.length, { aside, tiled } = store.state;
+  async #groups() {
+    const revision = this.#counted = store.state.revision, groups = (await store.get("duplicates")).filter(({ images }) => images.length > 1);
+    if (revision === this.#counted) this.#spare = groups.reduce((sum, { spare }) => sum + spare, 0);
+    store.emit("change");
+    return groups;
+  }
+
+  draw({ groups }) {
+    const { aside, tiled, revision } = store.state, count = this.grid.selection.length || this.#spare;
+    if (groups && revision !== this.#counted) this.#groups().catch(() => {});
     write(this.aside.words, this.grid.selection.length ? `Set the ${number(count)} selected aside` : `Keep one of each group, and set ${number(count)} aside`);
     write(this.back.words, `Bring back the ${number(aside)} set aside`);
     this.aside.hidden = !count || tiled;
@@ -104,18 +115,20 @@ export class Duplicates extends Source {
 
   async find(start) {
     if (!store.state.complete) return undefined;
-    const groups = (await store.get("duplicates")).filter(({ images }) => images.length > 1);
-    const copies = groups.flatMap(({ images, exact, across_splits: across }, at) => images.map((one) => ({ ...one, group: at + 1, exact, across })));
-    const extra = groups.flatMap(({ images }) => images.filter((one) => one !== (images.find(({ label }) => label) ?? images[0])).map(({ id }) => id));
-    return { ...await pageOf(copies, start), groups: groups.length, extra };
+    const groups = await this.#groups();
+    const copies = groups.flatMap(({ images, exact, across_splits: across }, at) => {
+      const names = whereTheyDiffer(images.map(({ id }) => id), LETTERS);
+      return images.map((one, place) => ({ ...one, group: at + 1, exact, across, short: names[place] }));
+    });
+    return { ...await pageOf(copies, start), groups: groups.length };
   }
 
-  caption({ group, exact, across, score, split, id }) {
-    return `${group} · ${exact ? "exact" : score.toFixed(3)}${across ? ` · ${split}` : ""} · ${id}`;
+  caption({ group, exact, across, score, split, id, short = id }) {
+    return `${group} · ${exact ? "exact" : score.toFixed(3)}${across ? ` · ${split}` : ""} · ${short}`;
   }
 
   describe({ groups }) {
     if (!groups) return ["Duplicates", groups === 0 ? "No copies were found." : "Copies are shown once all images have a vector."];
-    return [`${counted(groups, "group")} of copies`, "Below each image are its group, and how closely its edges match those of the group's first."];
+    return [`${counted(groups, "group")} of copies`, "Below each image are its group, and how closely its edges match those of the group's first. Copies with different labels are kept."];
   }
 }

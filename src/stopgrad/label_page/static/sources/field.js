@@ -1,12 +1,13 @@
 // A whole field with all its objects in the colours of their classes. The grid has those that are clicked there.
 import { make } from "../../page.js";
-import { button, counted, named, number, redraw, swatch } from "../elements.js";
+import { button, counted, named, number, redraw, swatch, whereTheyDiffer } from "../elements.js";
 import { FieldView } from "../field/view.js";
 import { store } from "../store.js";
 import { Source } from "./source.js";
 
 const MOST = 200; // objects that can be selected at once
 const REST = 200; // ms for which the view must stand before its objects are asked for
+const LETTERS = 16; // of a field's name that fit into the list
 const OPEN = "#d9dde2", UNSURE = "#555b63";
 
 /** Returns the field and the box that an object's id stands for. */
@@ -156,7 +157,7 @@ export class Field extends Source {
     const isNew = !this.field, before = new Map(this.field?.objects.map((one) => [one.id, one])), id = this.query.get("id");
     const objects = ids.map((name, at) => ({ ...placeOf(name), id: name, own: own[at], runs: runs?.[at], guess: before.get(name)?.guess }));
     const place = isNew ? store.kept(`view ${file}`) : this.view.place;
-    this.view.show({ file, objects, isPart: isPart || !isNew && this.field.isPart, stamp: about.stamp, width: about.width, height: about.height, total: about.total, within: about.within }, place);
+    this.view.show({ file, objects, isPart: isPart || !isNew && this.field.isPart, stamp: about.stamp, reach: about.reach, width: about.width, height: about.height, total: about.total, within: about.within }, place);
     if (isNew && id && placeOf(id).file === file) this.view.reveal(placeOf(id), true);
     store.keep("field", file);
     this.#asked.classes = undefined;
@@ -197,7 +198,7 @@ export class Field extends Source {
   draw(page) {
     const { files, file, field } = this, at = files.indexOf(file);
     this.#follow();
-    if (this.choice.files !== files) Object.assign(this.choice, { files }).replaceChildren(...files.map((name) => new Option(name, name)));
+    if (this.choice.files !== files) Object.assign(this.choice, { files }).replaceChildren(...whereTheyDiffer(files, LETTERS).map((name, place) => new Option(name, files[place])));
     if (this.choice.selectedIndex !== at) this.choice.selectedIndex = at;
     this.choice.title = `${file}, field ${at + 1} of ${number(files.length)}`;
     [this.previous.disabled, this.next.disabled] = [at < 1, at + 1 >= files.length];
