@@ -10,9 +10,12 @@ SET is one of the following, and FOLDER a copy of its repository:
 - insects: md-121/yellow-sticky-traps-dataset.
 
 Encoders are adapted to 500 objects of the training fields, as `stopgrad label` does. Labels are drawn from
---count objects of these fields, and up to --count objects of the other fields are scored. Times are processor
-times. Only those of "objects" include decoding the fields and cutting out each object. Where a
-pass serves many objects, its time is shared among all of them, whether they are drawn or not.
+--count objects of these fields, and up to --count objects of the other fields are scored.
+
+The ways are "forest", "crops", and the layers of `adapt`. With --surroundings, "own" is also scored with
+them, and as each draw of labels decides. Times are processor times. Those of the layers are for all objects
+of the first scored fields, measured in turns, and include decoding the fields.
+With --count 0, only these are measured.
 """
 
 import csv
@@ -23,6 +26,7 @@ import shutil
 import sys
 import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any
 from xml.etree import ElementTree
@@ -35,14 +39,16 @@ from sklearn.ensemble import RandomForestClassifier
 
 import stopgrad as sg
 from benchmarks import harness
+from stopgrad.classifiers import surroundings
 from stopgrad.data.decoding.decode import read_image
 from stopgrad.data.objects.store import Objects
 from stopgrad.data.sources import DataSettings, load_all
+from stopgrad.data.tiles.recent import RECENT
 from stopgrad.embedding.on_demand import FullVectors
 from stopgrad.jobs.images import all_images
 from stopgrad.runs.loading import load_run
 
-LABELS, DRAWS, ADAPTED, CROP, SHARED = (100, 500), 8, 500, 2.5, 70
+LABELS, DRAWS, ADAPTED, CROP, SHARED, TIMED = (100, 500), 8, 500, 2.5, 70, 200
 Truth = Callable[[Objects, int], str]
 
 
@@ -114,22 +120,51 @@ def measured(pixels: np.ndarray, inside: np.ndarray) -> np.ndarray:
     return np.r_[np.log(inside.sum()), axes, np.diff(axes), *colours]
 
 
-def accuracies(vectors: list[np.ndarray], kinds: list[np.ndarray], is_forest: bool) -> list[str]:
-    found = []
-    for count in LABELS:
-        right = []
-        for seed in range(DRAWS):
-            rows = np.random.default_rng(seed).permutation(len(kinds[0]))[:count]
-            if is_forest:
-                model: Any = RandomForestClassifier(random_state=0).fit(vectors[0][rows], kinds[0][rows])
-            else:
-                labels = np.full(len(kinds[0]), None)
-                labels[rows] = kinds[0][rows]
-                model = sg.Classifier().fit(vectors[0], labels)
-            hits = model.predict(vectors[-1]) == kinds[-1]
-            right.append(100 * np.mean(hits if len(vectors) > 1 else np.delete(hits, rows)))
-        found.append(f"{np.mean(right):.1f} ± {np.std(right, ddof=1) / DRAWS**0.5:.1f}")
-    return found
+def taught(count: int, seed: int, among: int) -> np.ndarray:
+    return np.random.default_rng(seed).permutation(among)[:count]
+
+
+def accuracies(vectors: list[np.ndarray], kinds: list[np.ndarray], is_forest: bool = False) -> np.ndarray:
+    """Return the percent that are right for each number of labels, in each draw."""
+    right = np.empty((len(LABELS), DRAWS))
+    for at, seed in np.ndindex(right.shape):
+        rows = taught(LABELS[at], seed, len(kinds[0]))
+        if is_forest:
+            model: Any = RandomForestClassifier(random_state=0).fit(vectors[0][rows], kinds[0][rows])
+        else:
+            labels = np.full(len(kinds[0]), None)
+            labels[rows] = kinds[0][rows]
+            model = sg.Classifier().fit(vectors[0], labels)
+        hits = model.predict(vectors[-1]) == kinds[-1]
+        right[at, seed] = 100 * np.mean(hits if len(vectors) > 1 else np.delete(hits, rows))
+    return right
+
+
+def with_surroundings(cache: FullVectors, objects: Objects, rows: np.ndarray) -> np.ndarray:
+    boxes = objects.boxes(np.arange(len(objects)))
+    near = surroundings.nearest_objects((boxes[:, :2] + boxes[:, 2:]) / 2, objects.scene, rows)
+    around = cache.complete(np.unique(near[near >= 0]))
+    places = np.where(near >= 0, np.searchsorted(around, near), -1)
+    return surroundings.with_surroundings(cache.of(rows), cache.of(around), places).numpy()
+
+
+def shown_to_help(own: np.ndarray, wide: np.ndarray, kinds: np.ndarray, fields: np.ndarray) -> np.ndarray:
+    """Return what the labels of each of the draws of `accuracies` decide."""
+    helps, classes = np.empty((len(LABELS), DRAWS), bool), np.unique(kinds, return_inverse=True)[1]
+    for at, seed in np.ndindex(helps.shape):
+        rows = taught(LABELS[at], seed, len(kinds))
+        both = (torch.from_numpy(one[rows]) for one in (own, wide))
+        is_mixed = surroundings.in_mixed_fields(classes[rows], fields[rows])
+        helps[at, seed] = surroundings.evidence_of(*both, classes[rows], is_mixed).shows_help
+    return helps
+
+
+def embed_first(loaded: Any, part: Any) -> int:
+    """Embed the objects of the first fields afresh, and return their number."""
+    RECENT.clear()
+    scenes = part.store.scene
+    first = part.take(torch.from_numpy(np.flatnonzero(scenes <= scenes[:TIMED][-1])))
+    return len(FullVectors(loaded, first, into=()).complete(np.arange(len(first))))
 
 
 def main() -> None:
@@ -138,7 +173,8 @@ def main() -> None:
     parser.add_argument("folder", type=Path)
     parser.add_argument("--work", type=Path, default=Path("runs/objects"))
     parser.add_argument("--count", type=int, default=1000)
-    parser.add_argument("--ways", nargs="+", default=["forest", "crops", "objects"])
+    parser.add_argument("--ways", nargs="+", default=["forest", "own"])
+    parser.add_argument("--surroundings", action="store_true")
     parser.add_argument("--settings", type=json.loads, default={}, help="of adapt for objects, as JSON")
     parser.add_argument("--tuning", action="store_true")
     parser.add_argument("--shared", action="store_true")
@@ -161,43 +197,51 @@ def main() -> None:
     ]
     rows, kinds = zip(*(drawn(one, truth, given.count, given.set == "smears") for one in stores), strict=True)
     side = round(CROP * np.median(stores[0].places[:, 2:4].max(1)))
-    crops = [[crop(one, side, row) for row in own] for one, own in zip(stores, rows, strict=True)]
-    lines = []
+    right, times, timed = dict[str, np.ndarray](), dict[str, float](), {}
     for way in given.ways:
-        count = sum(map(len, rows))
-        if way == "objects":
-            run, settings = work / "run", {"images": ADAPTED, "brief": True, "quiet": True} | given.settings
-            sg.adapt(folders[0], run, objects=named, **settings)
-            loaded = load_run(run, "cpu")
+        if way in ("forest", "crops"):
+            crops = [[crop(one, side, row) for row in own] for one, own in zip(stores, rows, strict=True)]
+            pictures = [[pixels for pixels, _ in own] for own in crops]
+            if way == "crops":
+                adapter = sg.Adapter(images=ADAPTED, brief=True, quiet=True).fit(pictures[0])
+            began = time.process_time()
+            if way == "crops":
+                vectors = [adapter.transform(own) for own in pictures]
+            else:
+                vectors = [np.array([measured(*one) for one in own]) for own in crops]
+            times[way] = 1000 * (time.process_time() - began) / sum(map(len, rows))
+        else:
+            settings = {"layers": way, "images": ADAPTED, "brief": True, "quiet": True} | given.settings
+            sg.adapt(folders[0], work / way, objects=named, **settings)
+            loaded = load_run(work / way, "cpu", "auto")
             shutil.rmtree(loaded.folder.known_vectors)  # so that all are timed
             parts = [all_images(loaded, {"name": one, "objects": str(named)})[1].part for one in folders]
+            timed[way] = partial(embed_first, loaded, parts[-1])
             caches = [FullVectors(loaded, one, into=()) for one in parts]
-            began = time.process_time()
             vectors = [cache.array(cache.complete(own)) for cache, own in zip(caches, rows, strict=True)]
-            count = sum(int(cache.computed.sum()) for cache in caches)
-        elif way == "crops":
-            pictures = [[pixels for pixels, _ in own] for own in crops]
-            adapter = sg.Adapter(images=ADAPTED, brief=True, quiet=True).fit(pictures[0])
-            began = time.process_time()
-            vectors = [adapter.transform(own) for own in pictures]
-        else:
-            began = time.process_time()
-            vectors = [np.array([measured(*one) for one in own]) for own in crops]
-        each = 1000 * (time.process_time() - began) / count
-        np.savez(work / way, *vectors, *kinds)
-        lines.append([way, *accuracies(vectors, list(kinds), way == "forest"), f"{each:.1f}"])
-        print(*lines[-1], sep="; ", file=sys.stderr)
-    head = ["", *(f"from {count} labels, %" for count in LABELS), "ms an object"]
-    largest = 100 * np.unique(kinds[-1], return_counts=True)[1].max() / len(kinds[-1])
+        if not given.count:
+            continue
+        right[way] = accuracies(vectors, list(kinds), way == "forest")
+        if way == "own" and given.surroundings:
+            wide = list(map(with_surroundings, caches, stores, rows))
+            helps = shown_to_help(vectors[0], wide[0], kinds[0], stores[0].scene[rows[0]])
+            together = right["own, with surroundings"] = accuracies(wide, list(kinds))
+            chosen = " and ".join(map(str, helps.sum(1)))
+            right[f"own, as the labels decide (with them in {chosen} draws)"] = np.where(
+                helps, together, right[way]
+            )
+        print(way, right[way].mean(1), file=sys.stderr, flush=True)
+    counts = {way: embed() for way, embed in timed.items()}
+    for way, seconds in harness.in_turns(timed, 3, time.process_time).items():
+        times[way] = 1000 * float(np.median(seconds)) / counts[way]
+    lines = [["", *(f"from {count} labels, %" for count in LABELS), "ms an object"]]
+    for way in right or times:
+        figures = [f"{one.mean():.1f} ± {one.std(ddof=1) / DRAWS**0.5:.1f}" for one in right.get(way, ())]
+        lines.append([way, *(figures or [""] * len(LABELS)), f"{times[way]:.1f}" if way in times else ""])
+    largest = 100 * np.unique(kinds[-1], return_counts=True)[1].max(initial=0) / max(len(kinds[-1]), 1)
     about = f"{len(kinds[-1])} scored objects, {largest:.1f} % of them in the largest class."
-    page = "\n\n".join(
-        [
-            f"`{harness.typed(__spec__)}`",
-            harness.machine("torch", threads=given.threads),
-            about,
-            harness.markdown([head, *lines]),
-        ]
-    )
+    machine = harness.machine("torch", threads=given.threads)
+    page = "\n\n".join([f"`{harness.typed(__spec__)}`", machine, about, harness.markdown(lines)])
     print(page)
     if given.write:
         harness.save(f"objects_{given.set}", page + "\n")

@@ -77,7 +77,7 @@ def with_tiny_network(folder, patch):
     """Make a tiny network with random weights the default, and leave out the steps that only take time."""
     torch.manual_seed(0)
     tiny = str(Path(publish("test_resnet", folder, 224)["weights"]).parent)
-    for module in ("adaptation.sources",):
+    for module in ("adaptation.sources", "jobs.describing.own_encoder"):
         patch.setattr(f"stopgrad.{module}.DEFAULTS", {tiny: None})
     patch.setattr("stopgrad.adaptation.sources.LOOKED_AT", 16)
     patch.setattr("stopgrad.jobs.new_runs.write_report", lambda *_: None)

@@ -33,7 +33,7 @@ def visible(pattern="**/*"):
 
 def test_the_labels_give_the_same_table_and_statement(then):
     table, labels = read("classes.csv"), Path("labels.csv").read_bytes()
-    result = sg.classify("run", "now.csv", quiet=True)
+    result = sg.classify("run", "now.csv", surroundings=Path("masks").exists() or None, quiet=True)
     table.loc[table["id"].isin(read("labels.csv").query("asked == 'skipped'")["id"]), "flag"] = "unsure"
     same = table.columns.drop(["confidence", "doubt", "group"], errors="ignore")
     pd.testing.assert_frame_equal(read("now.csv")[same], table[same])
@@ -54,6 +54,16 @@ def test_the_random_sample_and_the_audit_go_on_with_their_draws(then):
     assert sg.suggest("run", 0, "labels.csv", random=8, quiet=True).random == then["random"]
     type_in(read("labels.csv").query("asked == 'audit'")["id"].tolist())
     assert sg.classify("run", quiet=True).this_table["audited"] == 12
+
+
+def test_objects_are_described_by_themselves_from_now_on(written_by, monkeypatch):
+    written_by("e5d77845-study", "cells")
+    monkeypatch.chdir("cells")
+    vectors = sg.embed("run", quiet=True).vectors
+    result = sg.classify("run", classifier="run", quiet=True)
+    assert not result.description["surroundings"]
+    assert (result.table["class"] == result.table["id"].map(kind)).mean() > 0.95
+    assert (sg.embed("run", quiet=True).vectors == vectors).all()
 
 
 def test_the_saved_classifier_is_applied(then):

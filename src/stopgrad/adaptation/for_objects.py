@@ -13,7 +13,7 @@ from stopgrad.adaptation.sources import FoundSource
 from stopgrad.config.adapt import WITH_OUTLINES, AdaptSettings
 from stopgrad.config.auto import LARGE
 from stopgrad.data.objects.blocks import TOGETHER, crowd_of, objects_of
-from stopgrad.data.objects.cutouts import REACH, usual_size
+from stopgrad.data.objects.cutouts import usual_size
 from stopgrad.data.parts import FilePart
 from stopgrad.data.sources import Dataset
 from stopgrad.errors import UsageError
@@ -22,8 +22,8 @@ from stopgrad.networks.stages import has_stages
 
 SIZES, FOR_BLOCKS = (96, 128), 196
 """The side at which the networks see a window is its own, within these limits; and that for a block."""
-OWN_SIZES = (48, 96)
-"""The same limits for an object with its rim."""
+OWN_SIDE, OWN_SIZES = 1.5, (48, 96)
+"""The side at which they see an object with its rim, as a multiple of the usual object's; and its limits."""
 WIDEST = 1024
 """Largest window in pixels with which blocks are used."""
 
@@ -79,7 +79,7 @@ def _size(source: FoundSource, settings: AdaptSettings, window: int) -> int:
     if settings.layers != "own":
         side = FOR_BLOCKS if settings.layers == "fields" else min(max(window, SIZES[0]), SIZES[1])
         return source.size_at(side / USUAL_SIZE)
-    side = min(max(round((1 + 2 * REACH) * (settings.object_size or 0)), OWN_SIZES[0]), OWN_SIZES[1])
+    side = min(max(round(OWN_SIDE * (settings.object_size or 0)), OWN_SIZES[0]), OWN_SIZES[1])
     # the stages in use halve the sides only four times
     is_free = not source.settings.size and has_stages(source.published.encoder.name)
     return (

@@ -3,7 +3,7 @@
 import hashlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol
 
 import numpy as np
 from numpy.typing import NDArray
@@ -44,6 +44,8 @@ class Earlier(NamedTuple):
     """The `group_hashes` of these images."""
     shares_groups: bool = False
     """Whether a new label is in one of these groups."""
+    description: dict[str, Any] | None = None
+    """For objects, how their vectors were made."""
 
 
 @dataclass(frozen=True, eq=False)

@@ -16,6 +16,8 @@ def lines_of(result: dict[str, Any], with_shares: bool = False) -> list[str]:
     lines = _shift(result["shift"]) if result.get("shift") else []
     where = f" in {result['out']}" if result["out"] else ""
     lines += [f"{result['images']:,} {result['noun']}s{where}, {how}", ""]
+    if result.get("description"):
+        lines.insert(-1, result["description"]["says"])
     if result["classes"]:
         lines += _classes(result["classes"], result["scored_on"], result["noun"])
     if found := result.get("found"):

@@ -6,7 +6,19 @@ from typing import Annotated
 import typer
 
 from stopgrad.cli.classified import lines_of
-from stopgrad.cli.options import Batch, DataSets, Device, Folder, Objects, Run, Tile, Without, with_sets
+from stopgrad.cli.options import (
+    Batch,
+    DataSets,
+    Device,
+    Folder,
+    Measurements,
+    Objects,
+    Run,
+    Surroundings,
+    Tile,
+    Without,
+    with_sets,
+)
 from stopgrad.cli.output import Json, Quiet, at_work, remarks, show
 from stopgrad.cli.paths import check_paths
 from stopgrad.errors import UsageError
@@ -43,6 +55,8 @@ def classify(
     as_json: Json = False,
     tile: Tile = None,
     objects: Objects = None,
+    surroundings: Surroundings = None,
+    measurements: Measurements = None,
     quiet: Quiet = False,
     counts: Annotated[
         Path | None,
@@ -99,6 +113,7 @@ def classify(
             run, out, images, labels=first, classifier=classifier, onnx=onnx, counts=counts, device=device,
             exact=exact, batch=batch, align=align, without=[] if all_classes else without or None,
             report=report, folders=folders, link=link, sums=members or None, second=second,
+            surroundings=surroundings, measurements=measurements,
         )  # fmt: skip
     show(
         result,

@@ -7,7 +7,18 @@ import typer
 
 from stopgrad._utils.paths import NO_RUN_NOR_IMAGES, must_exist
 from stopgrad.cli.classified import about_table
-from stopgrad.cli.options import PORT, DataSets, Device, Folder, Objects, Tile, Without, with_sets
+from stopgrad.cli.options import (
+    PORT,
+    DataSets,
+    Device,
+    Folder,
+    Measurements,
+    Objects,
+    Surroundings,
+    Tile,
+    Without,
+    with_sets,
+)
 from stopgrad.cli.output import Json, Quiet, at_work, remarks, show
 from stopgrad.cli.paths import check_paths
 from stopgrad.errors import UsageError
@@ -45,6 +56,8 @@ def label(
     as_json: Json = False,
     tile: Tile = None,
     objects: Objects = None,
+    surroundings: Surroundings = None,
+    measurements: Measurements = None,
     quiet: Quiet = False,
     time: Annotated[
         str | None, typer.Option(help="Time limit, such as 90s, 20m or 2h. It applies to making the encoder.")
@@ -99,6 +112,7 @@ def label(
     images = with_sets(data, sets, tile, objects)
     shared: dict[str, Any] = {"labels": labels, "device": device, "time": time, "weights": weights}
     shared |= {"classifier": classifier, "accuracy": accuracy, "find": find or ()}
+    shared |= {"surroundings": surroundings, "measurements": measurements}
     names_table = out is not None and out.suffix.lower() == ".csv"
     if suggest is None and not names_table and not (random or directed or by or without):
         with at_work(quiet):  # it also spares the page long pauses for garbage collection

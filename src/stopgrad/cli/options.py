@@ -39,6 +39,19 @@ Objects = Annotated[
         help="Work on the objects in the images. Name their masks, boxes or points. A run keeps it.",
     ),
 ]
+Surroundings = Annotated[
+    str | None,
+    typer.Option(
+        metavar="auto|yes|no",
+        help="Whether an object's surroundings count. auto: if labels show that they help. A run keeps it.",
+    ),
+]
+Measurements = Annotated[
+    str | None,
+    typer.Option(
+        metavar="TABLE", help="Your own measurements of the objects, by file and object. A run keeps it."
+    ),
+]
 Batch = Annotated[
     str | None,
     typer.Option(

@@ -120,6 +120,7 @@ def label(
     model: "nn.Module | None" = None, classifier: str | Path | None = None, accuracy: float | None = None,
     objects: str | Path | None = None,
     find: "str | Sequence[str]" = (),
+    surroundings: str | bool | None = None, measurements: str | Path | None = None,
 ) -> LabelServer | None:  # fmt: skip
     """Serve the page for labelling on this machine. Most images are embedded while you label.
 
@@ -130,6 +131,7 @@ def label(
         run: a run folder, or a folder of images. A run is then adapted to these in the background.
         data: other images than the run's.
         objects: masks, boxes or points, as for `adapt`; by default the run's.
+        surroundings, measurements: for objects, as for `classify`.
         labels: the .csv file of the labels, which need not exist; by default one in the run folder.
         port: 0 chooses a free one.
         browser: whether to open the page in a browser, unless the notebook shows it.
@@ -172,6 +174,7 @@ def label(
                     anchored=not block,
                     model=model,
                     classifier=classifier,
+                    wishes=(surroundings, measurements),
                 )
             if audit is not None:
                 page.work.checker.aim_at(audit.accuracy, audit.find)

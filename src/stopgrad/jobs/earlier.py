@@ -6,6 +6,7 @@ An empty file there says that the table adds to none.
 
 from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
@@ -21,6 +22,8 @@ from stopgrad.data.labels.tracking.history import folder_beside
 from stopgrad.data.settings import NONE
 from stopgrad.embedding.on_demand import FolderVectors
 from stopgrad.errors import UsageError
+from stopgrad.jobs.describing.describer import Describer, is_outdated
+from stopgrad.jobs.describing.description import Description
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.model_files import FILE, SavedModel, encoder_digest
 from stopgrad.jobs.model_metadata import ModelMetadata, table_digest
@@ -119,7 +122,8 @@ def _write(file: Path, saved: SavedModel | None) -> None:
 def _use(file: Path, source: ImageSource, record: Record, whatever_classes: bool = False) -> None:
     if (saved := _read(file, source)) is not None:
         about = saved.metadata
-        record.add_to(examples_in(saved.model, about.groups), about.choices, about.order, whatever_classes)
+        examples = examples_in(saved.model, about.groups)._replace(description=about.description)
+        record.add_to(examples, about.choices, about.order, whatever_classes)
 
 
 def _checked(file: Path, source: ImageSource) -> Path:
@@ -165,7 +169,9 @@ def _is_current(file: Path, source: ImageSource) -> bool:
         return False
     if saved.metadata.run_labels is not None:
         with suppress(UsageError):  # the run's images may be gone
-            about, record = saved.metadata, ImageSource.labelled(source.home)[1]
+            about, (home, record) = saved.metadata, ImageSource.labelled(source.home)
+            if is_outdated(saved, home):
+                return False
             return not about.is_outdated(record) and about.choices == record.choices().for_other_images()
     if table_digest(source) in (None, saved.metadata.run_table):
         return True
@@ -183,9 +189,14 @@ def _fitted_at_home(source: ImageSource, copy: Path) -> bool:
     if known.values is not None or len(known.labels.classes) < 2:
         return False
     _check_reading(metadata := ModelMetadata.of(home, known).as_chosen_in(record), source)
-    vectors = FolderVectors(home.loaded, home.images.part).full
-    rows = vectors.complete(in_turns(known.labels.index)[:MOST].numpy(), "Embedding the earlier labels")
-    model = fit_classes(Space(vectors.of(rows)), known.take(rows).labels).model
+    rows = in_turns(known.labels.index)[:MOST].numpy()
+    if (describer := Describer.of(home)) is None:
+        cache = FolderVectors(home.loaded, home.images.part).full
+        vectors = cache.of(rows := cache.complete(rows, "Embedding the earlier labels"))
+    else:
+        rows, vectors = describer.vectors(description := describer.choose(known), rows)
+        metadata = replace(metadata, description=description.stored)
+    model = fit_classes(Space(vectors), known.take(rows).labels).model
     _write(copy, SavedModel(model, metadata, encoder_digest(source.loaded)))
     return True
 
@@ -194,6 +205,10 @@ def _was_made_from(file: Path, source: ImageSource, record: Record) -> bool:
     """Whether a classifier has learned the record's labels already."""
     if not (labelled := record.read().labels.known).any():
         return False
-    vectors = FolderVectors(source.loaded, source.images.part).full
-    found = vectors.of(np.flatnonzero(labelled & vectors.known))
-    return bool(are_among(examples_in(SavedModel.read(file).model), found).float().mean() > 0.5)
+    saved = SavedModel.read(file)
+    if (describer := Describer.of(source)) is None:
+        vectors = FolderVectors(source.loaded, source.images.part).full
+        found = vectors.of(np.flatnonzero(labelled & vectors.known))
+    else:
+        found = describer.vectors(Description.read(saved.metadata.description), np.flatnonzero(labelled))[1]
+    return bool(are_among(examples_in(saved.model), found).float().mean() > 0.5)

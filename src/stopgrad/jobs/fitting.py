@@ -29,7 +29,7 @@ NOT = "not"
 """It stands in that column before a class that the person has ruled out."""
 FIGURES = (
     "classes", "accuracy", "headline", "random_needed", "new_groups", "cross_validated", "scored_on",
-    "calibrated", "error", "this_table", "decided_by", "found", "baseline",
+    "calibrated", "error", "this_table", "decided_by", "found", "baseline", "description",
 )  # fmt: skip
 """The entries of the result that only some kinds of predictions have."""
 

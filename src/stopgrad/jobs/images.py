@@ -144,6 +144,8 @@ class EmbeddedImages:
     counts: Mapping[str, Any]
     is_exact: bool = True
     """Whether all vectors are those of the full encoder."""
+    is_described: bool = False
+    """Whether the vectors need more than the run's encoder; see `Description`."""
 
     @cached_property
     def part(self) -> Part:

@@ -21,6 +21,7 @@ from stopgrad.data.labels.in_memory.arrays import LabelsLike
 from stopgrad.data.sources import DataSettings
 from stopgrad.data.sources.in_memory import ImagesLike, as_data, is_settings, labels_in_order
 from stopgrad.errors import UsageError, first_line
+from stopgrad.jobs.describing.wishes import NO_WISHES, Wishes
 from stopgrad.labels.defaults import is_copy
 from stopgrad.labels.derived import with_present_labels
 from stopgrad.labels.record import Record
@@ -58,6 +59,7 @@ class Inputs:
         module: the user's own network, if the run has trained one.
         exact: whether all images must pass the full encoder.
         load: returns the run with its encoder, and reads its files only the first time.
+        wishes: what the user has said about the description of objects.
     """
 
     run: Path
@@ -67,6 +69,7 @@ class Inputs:
     module: nn.Module | None
     exact: bool
     load: Callable[[], LoadedRun]
+    wishes: Wishes = NO_WISHES
 
     @classmethod
     def open(
@@ -113,6 +116,12 @@ class Inputs:
     def with_data(self, data: Mapping[str, Any]) -> "Inputs":
         """Return the same inputs with other data settings."""
         return replace(self, data=data)
+
+    def with_wishes(
+        self, surroundings: str | bool | None, measurements: str | Path | None, exports: bool = False
+    ) -> "Inputs":
+        """Return the same inputs with these arguments of a job."""
+        return replace(self, wishes=Wishes.of(surroundings, measurements, "name" in self.data, exports))
 
     def with_run(self, run: Path) -> "Inputs":
         """Return the same inputs for a run that is yet to be loaded."""

@@ -35,6 +35,7 @@ class ModelMetadata:
         run_labels: the `labels_digest`, if it was fitted to the labels that the run reads by default.
         choices: the project's for the shares, as far as they hold for other images.
         order: the classes in the order of the page's keys, which gives them their colours.
+        description: for objects, the `Description` that gives their vectors.
     """
 
     question: str = ""
@@ -47,6 +48,7 @@ class ModelMetadata:
     run_labels: str | None = field(default=None, compare=False)
     choices: Choices = field(default_factory=Choices, compare=False)
     order: list[str] = field(default_factory=list, compare=False)
+    description: dict[str, Any] | None = field(default=None, compare=False)
 
     @classmethod
     def of(cls, source: ImageSource, known: KnownLabels) -> "ModelMetadata":

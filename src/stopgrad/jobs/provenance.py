@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from pathlib import Path, PurePath
 from typing import Any
 
+from stopgrad.data.objects.cutouts import REACH
 from stopgrad.errors import UsageError
 from stopgrad.jobs.finetuning.delivery import checksum_of_run
 from stopgrad.methods.catalog import CATALOG
@@ -70,6 +71,12 @@ class Provenance:
         ]
         listed = " and ".join(filter(None, [", ".join(sources[:-1]), *sources[-1:]]))
         says = f"Each image was described by features from {listed}."
+        if run.settings.get("layers") == "own":
+            says = (
+                f"Each object and a rim of {REACH * run.settings['object_size']:g} pixels, which it shared "
+                f"with no other, were described by features from {listed}, by its size and shape, and by "
+                "the brightness, ratios and texture of each channel."
+            )
         if about and not about.get("chosen"):
             return says
         images = f"{count:,} images" if (count := run.settings.get("images")) else "the images"

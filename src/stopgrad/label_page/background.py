@@ -218,7 +218,18 @@ class Background:
         elif (question := self.work.sampler.due) and self.work.is_complete and _known(self.work) is not None:
             self._estimate(question)
         else:
-            return self._embed()
+            return self._weigh_surroundings() | self._embed()
+        return True
+
+    def _weigh_surroundings(self) -> bool:
+        """Let new labels say whether the surroundings of objects count; return whether there were any."""
+        questions, known = self.work.questions, _known(self.work)
+        if questions is None or known is None or not questions.is_due(known):
+            return False
+        with DEVICE.for_background():
+            holds = questions.renew(known)
+        if not holds:
+            self._reopen()
         return True
 
     def _reopen(self) -> None:

@@ -23,6 +23,7 @@ from stopgrad.networks._given import unused_model
 def open_page(
     run: str | Path, data: Data, labels: LabelsLike, device: str, adapting: Mapping[str, Any], anchored: bool,
     model: nn.Module | None = None, classifier: str | Path | None = None,
+    wishes: tuple[str | bool | None, str | Path | None] = (None, None),
 ) -> LabelPage:  # fmt: skip
     """Return the page of a run, or of a folder and the arguments for ``adapting`` to it.
 
@@ -30,12 +31,12 @@ def open_page(
     """
     if anchored and isinstance(labels, str | Path) and labels != NONE and not is_url(labels):
         labels = Path(labels).expanduser().absolute()
-    inputs = Inputs.open(run, data, labels, device, model=model)
+    inputs = Inputs.open(run, data, labels, device, model=model).with_wishes(*wishes)
     if (new := new_run_for(run, inputs.data, device, **adapting)) is not None:
         if model is not None:
             raise unused_model(run)
         earlier.refuse(classifier)
-        work = Labelling.of_new_run(new.anchored() if anchored else new, labels)
+        work = Labelling.of_new_run(new.anchored() if anchored else new, labels, inputs.wishes)
         with display() as shown:
             if shown.visible and not new.is_finished:
                 shown.note(f"{new.out} is adapted while you label; if you stop, the same command continues")

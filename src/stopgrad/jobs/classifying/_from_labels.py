@@ -25,6 +25,7 @@ from stopgrad.jobs.classifying._read_only import unless_read_only
 from stopgrad.jobs.classifying._sets import project_digest
 from stopgrad.jobs.classifying._shift import report_unchecked
 from stopgrad.jobs.classifying._side_by_side import examples_of
+from stopgrad.jobs.describing.describer import is_outdated
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inference import inference_for
 from stopgrad.jobs.inputs import Inputs
@@ -98,7 +99,7 @@ def _from_record(
     outputs.check_for(source)
     inference = inference_for(source)
     embedded, predictions = inference.fit(replace(known, audit=record.audit()))
-    notes += inference.notes
+    notes, metadata = notes + inference.notes, replace(metadata, description=inference.description)
     if changed := [
         name for name, now in _stamps_of_labelled(source, known).items() if now != stamps.get(name)
     ]:
@@ -155,7 +156,7 @@ def _renewed(inputs: Inputs) -> tuple[SavedModel | None, list[str]]:
         source, record = ImageSource.labelled(home)
         if not record.read().labels.classes:
             return None, []
-        if old is not None and not old.metadata.is_outdated(record):
+        if old is not None and not old.metadata.is_outdated(record) and not is_outdated(old, source):
             return _as_chosen(old, record, file), []
         result = _from_record(source, record, OutputFiles.checked(None, None, None), None)
     except UsageError as error:

@@ -50,6 +50,8 @@ def export_onnx(model: Model, embedded: EmbeddedImages, path: Path, results: Res
     source, part = embedded.source, embedded.part
     loaded, root = source.loaded, folder_of(source.settings)
     refuse_blocks(loaded.encoder, "--onnx")
+    if embedded.is_described:
+        raise UsageError("--onnx: holds only the run's encoder; add --surroundings yes --measurements none")
     reading = source.settings.reading
     if loaded.reading.range is None and reading.range == "image":  # the same, for the run's 8-bit images
         reading = reading.but(range=None)

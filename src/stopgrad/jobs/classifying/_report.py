@@ -21,6 +21,7 @@ from stopgrad.jobs.classifying._classification import Classification
 from stopgrad.jobs.classifying._conditions import divide_alike
 from stopgrad.jobs.classifying.class_maps import draw_scenes
 from stopgrad.jobs.counts import WAYS
+from stopgrad.jobs.describing.own_encoder import encoder_behind
 from stopgrad.jobs.provenance import Provenance, last_name
 from stopgrad.methods.citations import Citations, reference
 from stopgrad.report.classified import LABELLED, Content, Picture, Sheet, render
@@ -167,10 +168,12 @@ def _methods(result: Classification, entries: Mapping[str, Any], way: str, cited
     libraries = f"Python {platform.python_version()}, PyTorch {version('torch')}, timm {version('timm')}"
     tile, verb = source.settings.tile, "classified" if model.classes else "given a predicted value"
     what = f"{counted(entries['images'], 'tile')} of {tile} pixels" if tile else counted(entries["images"])
-    if isinstance(objects := source.images.part.store, Objects):
-        what = f"{counted(entries['images'], 'object')}, each in a window of {objects.window} pixels,"
+    if isinstance(source.images.part.store, Objects):
+        what = f"{counted(entries['images'], 'object')}"
     yield f"In all, {what} were {verb} with stopgrad {VERSION} ({libraries})."
-    yield Provenance(cited).describe(source.loaded.folder.path)
+    yield Provenance(cited).describe(encoder_behind(source, result.metadata.description))
+    if entries["description"]:
+        yield entries["description"]["says"]
     if (made_by := Run(source.loaded.folder.path).summary.get("stopgrad", VERSION)) != VERSION:
         yield f"This encoder was made with stopgrad {made_by}."
     if by := entries["decided_by"]:

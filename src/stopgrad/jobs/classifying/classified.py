@@ -64,6 +64,8 @@ class Classified(TableResult):
     """Its ``distance``, a ``picture``, the ``next`` commands, and why an alignment was ``declined``."""
     aligned: bool
     """Whether ``classifier`` is an aligned one."""
+    description: dict[str, Any] | None
+    """Of objects: whether the ``surroundings`` count, the user's ``measurements``, and what that ``says``."""
     noun: str
     """What a row is about: an "image" or an "object"."""
     labels: int

@@ -31,6 +31,7 @@ def classify(
     without: str | Sequence[str] | None = None, report: str | Path | None = None,
     folders: str | Path | None = None, link: bool = False, objects: str | Path | None = None,
     sums: Sums = None, second: str | Path | Sequence[str | Path] = (),
+    surroundings: str | bool | None = None, measurements: str | Path | None = None,
 ) -> Classified:  # fmt: skip
     """Give every image a class, from however few labels. Measurements get a regression.
 
@@ -66,6 +67,9 @@ def classify(
             brings it up to date.
         link: put symbolic links there, in place of copies.
         objects: masks, boxes or points, as for `adapt`; by default the run's.
+        surroundings: for objects, whether these count: "yes", "no", or "auto" for only if the labels show
+            that they help. The run keeps it.
+        measurements: a table of your own with a row for each object, or "none". The run keeps it.
         sums: classes that also count together, such as ``{"infected": ["ring", "schizont"]}``; by default
             the sums that were made in the labelling page.
         second: the table of another person, or several. Images on which it disagrees with the labels are
@@ -85,6 +89,7 @@ def classify(
     with display(not quiet):
         changes = data_changes(data, tile=tile, objects=objects, batch=batch)
         inputs = Inputs.open(run, changes, labels, device, model=model, exact=exact, lazily=True)
+        inputs = inputs.with_wishes(surroundings, measurements, exports=onnx is not None)
         if align:
             classifier = _to_align(inputs, classifier)
         local_input(classifier)

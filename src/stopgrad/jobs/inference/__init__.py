@@ -1,11 +1,16 @@
 """How the images of a folder get their vectors, classes and neighbours: in full, or by a cascade."""
 
+from stopgrad.jobs.describing.describer import Describer
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inference.cascade import CascadedInference, suits
 from stopgrad.jobs.inference.full import Inference
+from stopgrad.jobs.inference.objects import ObjectInference
 from stopgrad.jobs.model_files import SavedModel
 
 
 def inference_for(source: ImageSource, saved: SavedModel | None = None) -> Inference:
     """Return the quickest way for these images, and for the ``saved`` model if one is to be applied."""
-    return CascadedInference(source) if suits(source, saved) else Inference(source)
+    describer, is_cascaded = Describer.of(source), suits(source, saved)
+    if describer is not None and not (is_cascaded and describer.keeps_the_vectors(saved)):
+        return ObjectInference(describer, saved)
+    return CascadedInference(source) if is_cascaded else Inference(source)

@@ -1,6 +1,7 @@
 """Pass every image through the full encoder."""
 
 from functools import cached_property
+from typing import Any
 
 from torch import Tensor
 
@@ -14,6 +15,9 @@ from stopgrad.labels.known import KnownLabels
 
 class Inference:
     """The vectors and classes of the images of a ``source``. It adds what users should know to ``notes``."""
+
+    description: dict[str, Any] | None = None
+    """Of objects, after `fit`: the `Description` that is saved with the model."""
 
     def __init__(self, source: ImageSource) -> None:
         self.source, self.notes = source, list[str]()

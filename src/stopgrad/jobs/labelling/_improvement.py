@@ -10,6 +10,7 @@ from stopgrad._utils.progress import note
 from stopgrad.data.labels.in_memory.arrays import LabelsLike
 from stopgrad.data.settings import NONE
 from stopgrad.jobs.classifying._own_tables import pass_tables_on
+from stopgrad.jobs.describing import wishes
 from stopgrad.jobs.inputs import Inputs, data_settings
 from stopgrad.jobs.labelling._new_run import REQUEST
 from stopgrad.labels.places import are_own
@@ -60,8 +61,9 @@ class Improvement(NamedTuple):
 def replace_run(old: Path, new: Path) -> None:
     """Let the command that began with a run go on with the improved one, and with its table of classes."""
     pass_tables_on(old, new)
-    if (old / REQUEST).is_file():
-        shutil.copyfile(old / REQUEST, new / REQUEST)
+    for name in (REQUEST, wishes.FILE):
+        if (old / name).is_file():
+            shutil.copyfile(old / name, new / name)
     record_successor(old, new)
 
 

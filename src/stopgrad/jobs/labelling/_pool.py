@@ -4,7 +4,7 @@ Shapes: N images of the folder, P of them in the pool, D width of the vectors.
 """
 
 import time
-from collections.abc import Iterable, Iterator, Sized
+from collections.abc import Callable, Iterable, Iterator, Sized
 from dataclasses import dataclass
 from threading import Event
 from typing import Any, NamedTuple, Protocol
@@ -25,6 +25,7 @@ from stopgrad.embedding.images import ImageSet
 from stopgrad.embedding.on_demand import CheapVectors, FolderVectors
 from stopgrad.embedding.vector_store import RECORD
 from stopgrad.errors import UsageError
+from stopgrad.jobs.describing.questions import Questions
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inference.cascade import paired_rows, suits
 from stopgrad.labels.known import KnownLabels
@@ -145,6 +146,7 @@ class Supply:
 
     def __init__(self, full: Vectors, cheap: CheapVectors | None = None, most: int | None = None) -> None:
         self.full, self.cheap = full, cheap
+        self._shaping: Callable[[Ints, Tensor], Tensor] = lambda _, vectors: vectors
         # files are often sorted by class or by day, but any beginning of this order is a fair sample
         self._order = np.random.default_rng(0).permutation(len(full.known))[:most]
         if cheap is not None:  # the accuracy of the cascade needs images with both vectors
@@ -153,8 +155,12 @@ class Supply:
         self._novel, self._of_head = self._order[:0], np.zeros(len(full.known), bool)
 
     @classmethod
-    def of(cls, source: ImageSource) -> "Supply":
+    def of(cls, source: ImageSource, questions: Questions | None = None) -> "Supply":
         """Return the supply of the vectors that `classify` will need too."""
+        if questions is not None and not questions.describer.keeps_the_vectors():
+            supply = cls(questions.describer.cache(questions.description))
+            supply._shaping = questions.describer.shaping(questions.description)
+            return supply
         vectors = FolderVectors(source.loaded, source.images.part)
         return cls(vectors.full, vectors.cheap if suits(source) else None)
 
@@ -226,7 +232,7 @@ class Supply:
         if not len(rows):
             raise UsageError(f"no image can be read: {next(iter(unreadable.values()), 'there are none')}")
         exact, cheap = self.full.known[rows], None
-        vectors = full = self.full.of(rows[exact])
+        vectors = full = self._shaping(rows[exact], self.full.of(rows[exact]))
         if self.cheap is not None:
             cheap = Cheap.of(self.cheap, rows)
             self._novel, self._of_head[rows] = rows[cheap.novelty.numpy() > 1], cheap.of_head

@@ -25,6 +25,8 @@ def assess(work: Labelling) -> dict[str, Any]:
     labels, lots, notes = known.labels, drawable(known, pool.unreadable), list(known.notes)
     if isinstance(work.encoder, NewRun) and labels.labelled_as(RANDOM).any():
         notes.append("the accuracy is measured once the encoder is adapted")
+    if work.questions is not None:
+        notes.append(work.questions.description.says)
     left_out, by_groups, predicted = work.scored(known, pool)
     rows = np.setdiff1d(np.arange(len(lots)), list(pool.unreadable))  # those that `classify` counts
 

@@ -13,6 +13,7 @@ from stopgrad.adaptation.late_labels import LateLabels
 from stopgrad.adaptation.readapt import wrong_guesses
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.labels.in_memory.arrays import LabelsLike
+from stopgrad.jobs.describing.describer import is_adapted_to_objects
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.labelling._improvement import Improvement, finetuned
 from stopgrad.jobs.labelling.figures import assess
@@ -24,7 +25,9 @@ def improvement_of(work: Labelling) -> Improvement | None:
     source = work.encoder
     if not isinstance(source, ImageSource) or not source.own or folder_of(source.settings) is None:
         return None
-    return Improvement.of(source.loaded.learner is None, len(work.record.ids), work.inputs.from_python)
+    # the small network would see the windows of objects, and could learn the classes of their neighbours
+    trains_none = work.inputs.from_python or is_adapted_to_objects(source.loaded)
+    return Improvement.of(source.loaded.learner is None, len(work.record.ids), trains_none)
 
 
 def has_wrong_guess(work: Labelling) -> bool:

@@ -13,11 +13,15 @@ from stopgrad.classifiers.sample import RandomSample
 from stopgrad.data.files.storage import in_bucket
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.labels.in_memory.arrays import LabelsLike
+from stopgrad.data.objects.blocks import objects_of
 from stopgrad.data.settings import NONE
 from stopgrad.data.skipped import Skipped
 from stopgrad.data.sources import listed_once
 from stopgrad.errors import UsageError
 from stopgrad.jobs import earlier
+from stopgrad.jobs.describing.describer import Describer
+from stopgrad.jobs.describing.questions import Questions
+from stopgrad.jobs.describing.wishes import NO_WISHES, Wishes
 from stopgrad.jobs.images import EmbeddedImages, ImageSource
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling import _preview as preview
@@ -45,6 +49,7 @@ class Labelling:
         pool: the vectors so far. It is replaced as more are computed.
         checker: leads to a table with a stated accuracy.
         sampler: keeps the shares in each sample.
+        questions: for objects, whether their surroundings count.
         watch: tells when the images have to be found again.
     """
 
@@ -60,9 +65,13 @@ class Labelling:
             record.images.part.store,
             RunFolder(self.folder).places if record.own and isinstance(encoder, ImageSource) else None,
         )
+        self.questions: Questions | None = None
         if isinstance(encoder, ImageSource):
-            self.supply = Supply.of(encoder)
+            describer = Describer.of(encoder)
+            self.questions = describer and Questions(describer, record.read())
+            self.supply = Supply.of(encoder, self.questions)
         else:
+            inputs.wishes.check(objects_of(record.images.part))
             first = FirstLook(record.images.part, encoder.settings.sources, encoder.settings.device)
             self.supply = Supply(first, most=MOST)
         self.supply.fill(FIRST)
@@ -77,9 +86,9 @@ class Labelling:
         return cls(_following_run(source), record, source)
 
     @classmethod
-    def of_new_run(cls, new: NewRun, labels: LabelsLike) -> "Labelling":
+    def of_new_run(cls, new: NewRun, labels: LabelsLike, wishes: Wishes = NO_WISHES) -> "Labelling":
         """Begin with the images of a run, whether or not it is finished."""
-        inputs = Inputs.open(new.out, new.objects, labels, new.settings.device)
+        inputs = replace(Inputs.open(new.out, new.objects, labels, new.settings.device), wishes=wishes)
         if new.is_finished:
             new.begin()
             return cls.open(inputs)
@@ -103,7 +112,8 @@ class Labelling:
         if isinstance(new := self.encoder, NewRun):
             data = {**new.changes["data"], "name": self._followed(new.changes["data"]["name"])}
             data |= {name: self._followed(place) for name, place in new.objects.items()}
-            return self.of_new_run(replace(new, out=run, changes=new.changes | {"data": data}), labels)
+            new = replace(new, out=run, changes=new.changes | {"data": data})
+            return self.of_new_run(new, labels, self.inputs.wishes)
         data, images = dict(self.inputs.data), folder_of(self.record.settings)
         if "name" in data:
             data["name"] = self._followed(data["name"])

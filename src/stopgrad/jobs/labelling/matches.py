@@ -10,13 +10,17 @@ from stopgrad.classifiers.labels import CHOSEN, Labels
 from stopgrad.classifiers.neighbours import unit
 from stopgrad.classifiers.retrieval import more_of
 from stopgrad.embedding.single import cheap_vector_of, vector_of, vector_of_object
+from stopgrad.jobs.describing.describer import Describer
 from stopgrad.jobs.labelling._pool import Pool
 from stopgrad.jobs.labelling.labelling import Labelling
+from stopgrad.networks.regions import needs_outlines
 
 
 def example_from(work: Labelling, pixels: Tensor) -> Tensor:
     """Return a picture's vectors (K, D) of each kind that the pool has, so that its copies come first."""
     loaded, cheap = work.source.loaded, work.supply.cheap
+    if work.questions is not None and not work.questions.description.is_plain:
+        raise needs_outlines("a picture to search by", "search by one of the objects")
     full = vector_of(loaded, pixels)
     return full[None] if cheap is None else torch.stack([full, cheap_vector_of(loaded, cheap.head, pixels)])
 
@@ -24,6 +28,11 @@ def example_from(work: Labelling, pixels: Tensor) -> Tensor:
 def example_at(work: Labelling, row: int) -> Tensor:
     """Do `example_from` for an image of the folder that is not in the pool."""
     loaded, part = work.source.loaded, work.record.images.part
+    if work.questions is not None and not work.questions.description.is_plain:
+        # a describer of its own, since the page's is at work in the background
+        describer = Describer(work.source, work.questions.describer.objects)
+        if len(vectors := describer.vectors(work.questions.description, np.array([row]))[1]):
+            return vectors
     if loaded.takes_blocks:
         return vector_of_object(loaded, part, row)[None]
     return example_from(work, torch.from_numpy(part.decode(row)))

@@ -29,6 +29,11 @@ def next_images(work: Labelling, only_random: bool = False) -> list[choice.Offer
     inside = known.take(pool.rows)
     chosen = [] if only_random else choice.chosen_round(pool.space, inside.labels, inside.lots)
     chosen = [offer._replace(row=int(pool.rows[offer.row])) for offer in chosen]
+    if work.questions is not None:  # they get no suggestion, which would favour one of the two answers
+        rows, by_row = [offer.row for offer in chosen], {offer.row: offer for offer in chosen}
+        chosen = [
+            by_row.get(row) or choice.Offer(row, CHOSEN) for row in work.questions.mixed_into(rows, known)
+        ]
     if not only_random and (again := work.record.to_ask_again()):
         chosen = [choice.Offer(row, CHOSEN) for row in again[: choice.ROUND]]
     drawn = work.checker.drawn()

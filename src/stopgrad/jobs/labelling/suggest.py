@@ -60,6 +60,7 @@ def suggest(
     accuracy: float | None = None, directed: int = 0, by: str | None = None,
     without: str | Sequence[str] = (), objects: str | Path | None = None,
     find: str | Sequence[str] = (),
+    surroundings: str | bool | None = None, measurements: str | Path | None = None,
 ) -> Suggested:  # fmt: skip
     """Write the images to label next into a table, whose column ``label`` is for you to fill.
 
@@ -85,6 +86,7 @@ def suggest(
             ``shares``, such as "well". By default the first of these that divides the images.
         without: classes that these shares leave out, as for `classify`.
         objects: masks, boxes or points, as for `adapt`; by default the run's.
+        surroundings, measurements: for objects, as for `classify`.
         find: a class, or several that count together. ``accuracy`` is then the percent of them to find.
 
     Returns:
@@ -102,6 +104,7 @@ def suggest(
     audit = Audit.for_goal(accuracy, find)
     with display(not quiet):
         inputs = Inputs.open(run, with_objects(data, objects), labels, device, model=model, lazily=True)
+        inputs = inputs.with_wishes(surroundings, measurements)
         if (new := new_run_for(run, inputs.data, device, time=time, weights=weights)) is not None:
             earlier.refuse(classifier)
             new.adapt()
@@ -165,6 +168,8 @@ def _chosen(work: Labelling, known: KnownLabels, count: int) -> list[int]:
     pool = work.pool if work.pool.is_complete else work.supply.pool()
     inside = known.take(pool.rows)
     rows: list[int] = pool.rows[choice.choose(pool.space, inside.labels, inside.lots, count)].tolist()
+    if work.questions is not None and work.questions.renew(known):
+        rows = work.questions.mixed_into(rows, known)
     return list(dict.fromkeys([*work.record.to_ask_again(), *rows]))[:count]
 
 

@@ -1,0 +1,209 @@
+"""The user's own measurements: a table with a row for each object, joined by its file and its number.
+
+Shapes: N objects, M measurements.
+"""
+
+import re
+from collections.abc import Iterator, Sequence
+from itertools import chain, islice
+from pathlib import Path
+from typing import NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from stopgrad.data.files.caches.file_checks import Ints
+from stopgrad.data.labels.interpreter import EMPTY
+from stopgrad.data.labels.label_kinds import parsed_numbers
+from stopgrad.data.labels.shapes.positions import is_number
+from stopgrad.data.labels.tables.spreadsheet import LOOKED_AT, TITLES, Row, read_text, rows_of
+from stopgrad.data.labels.tables.table_columns import OBJECT_IDS, heading
+from stopgrad.data.labels.tables.workbook import read_sheets
+from stopgrad.data.objects.outlines import own_id
+from stopgrad.data.objects.store import Objects
+from stopgrad.data.usual_names import counted, some, words
+from stopgrad.errors import UsageError
+
+MOST_MISSING = 0.1
+"""Largest share of the objects that may lack a row."""
+_IDS = (*OBJECT_IDS, "label", "id")
+_PLACES = {
+    "x",
+    "y",
+    "z",
+    "xm",
+    "ym",
+    "bx",
+    "by",
+    "centroid",
+    "center",
+    "centre",
+    "location",
+    "bbox",
+    "bounding",
+}
+_ABOUT_THE_STUDY = {
+    "metadata", "parent", "id", "index", "unnamed", "label", "class", "confidence", "doubt", "well", "plate",
+    "site", "field", "row", "column", "dose", "concentration", "treatment", "batch", "group", "slice",
+    "frame",
+}  # fmt: skip
+"""With such a word in its heading, a column says where an object is from, not what it is like."""
+_ACROSS = re.compile(r"(location|areashape)?(x|xm|centerx|centroidx|centroid1)(µm|px)?")
+_NO_VALUE = EMPTY | {"inf", "-inf", "infinity", "-infinity", "none", "#div/0!"}
+
+
+class Measurements(NamedTuple):
+    """The ``values`` (N, M) under some headings, NaN where one is missing, and ``notes`` on the table."""
+
+    names: list[str]
+    values: NDArray[np.float32]
+    notes: list[str]
+
+
+def read_measurements(file: Path, objects: Objects) -> Measurements:
+    """Read a table for all objects. Rows about other images are ignored.
+
+    Raises:
+        UsageError: if it cannot be read, or is not about these objects.
+    """
+    try:
+        sheets = read_sheets(file) if file.is_file() else None
+        rows = iter(next(iter(sheets.values()), [])) if sheets is not None else rows_of(read_text(file)[0])
+        return _read(rows, objects)
+    except UsageError as error:
+        raise UsageError(f"--measurements {file}: {error}") from error
+
+
+def _read(rows: Iterator[Row], objects: Objects) -> Measurements:
+    header, body = _header(rows)
+    keys, lines = list(map(heading, header)), [line for line, _ in body]
+    columns = [[cells[at] if at < len(cells) else "" for _, cells in body] for at in range(len(header))]
+    numbered = next(keys.index(key) for key in _IDS if key in keys)
+    named = _of_files(columns, numbered, objects)
+    owners, notes = _owners(columns[named], columns[numbered], lines, objects)
+    used = np.flatnonzero(owners >= 0)
+    found, left_out = dict[str, NDArray[np.float32]](), list[str]()
+    for at, title in enumerate(header):
+        if at in (named, numbered) or not title:
+            continue
+        is_about_object = (_PLACES | _ABOUT_THE_STUDY).isdisjoint(words(title)) and not re.fullmatch(
+            r"(number)?(image|object)number", keys[at]
+        )
+        if not is_about_object and not _ACROSS.fullmatch(keys[at]):
+            left_out.append(title)
+            continue
+        values = np.full(len(objects), np.nan, np.float32)
+        values[owners[used]] = _numbers(
+            [columns[at][row] for row in used], [lines[row] for row in used], title
+        )
+        if not is_about_object:
+            _check_places(values, title, objects)
+        if not is_about_object or np.isnan(values).all():
+            left_out.append(title)
+        elif found.setdefault(title, values) is not values:
+            raise UsageError(f"two columns are called '{some([title])}'; rename one")
+    if not found:
+        raise UsageError(f"no column holds measurements; columns: {some(header, 12)}")
+    if left_out:
+        notes.append(f"not taken for measurements: {some(left_out, 8)}")
+    return Measurements(list(found), np.stack(list(found.values()), 1), notes)
+
+
+def _header(rows: Iterator[Row]) -> tuple[list[str], list[Row]]:
+    """Return the first row that names the number of an object, and those after it."""
+    first = list(islice(rows, TITLES))
+    for at, (_, header) in enumerate(first):
+        if len(header) > 1 and not set(_IDS).isdisjoint(map(heading, header)):
+            body = [row for row in chain(first[at + 1 :], rows) if row[1] != header]
+            if body and all(len(own) == len(header) + 1 and own[0].isdecimal() for _, own in body):
+                header = ["", *header]  # R leaves out the heading of the row names
+            for line, cells in body:
+                if any(cells[len(header) :]):
+                    raise UsageError(
+                        f"line {line}: more cells than headings; put text with a separator in quotes"
+                    )
+            return header, body
+    raise UsageError("has no column 'object' with each object's number, as in the table of classes; add one")
+
+
+def _of_files(columns: Sequence[Sequence[str]], numbered: int, objects: Objects) -> int:
+    """Return the column that names most images. Numbers can equal their names by chance."""
+
+    def rank(at: int) -> tuple[bool, int]:
+        distinct = list(dict.fromkeys(columns[at]))
+        known = list(filter(objects.scenes.names.knows, distinct[:: len(distinct) // LOOKED_AT + 1]))
+        return not all(map(is_number, known)), len(known)
+
+    best = max((at for at in range(len(columns)) if at != numbered), key=rank)
+    if not rank(best)[1]:
+        example = objects.files.name(objects.scene[0])
+        raise UsageError(f"no column names these images, such as {example}; add a column 'file'")
+    return best
+
+
+def _owners(
+    files: Sequence[str], numbers: Sequence[str], lines: Sequence[int], objects: Objects
+) -> tuple[Ints, list[str]]:
+    """Return the object of each row, or -1, and notes."""
+    line_of = dict(zip(files, lines, strict=True))
+    scene_of = dict(
+        zip(line_of, objects.scenes.names.rows(list(line_of), list(line_of.values())), strict=True)
+    )
+    row_of = {(scene, objects.own_ids[row]): row for row, scene in enumerate(objects.scene.tolist())}
+    owners, seen, strangers = np.full(len(lines), -1), dict[int, int](), dict[int, int]()
+    for at, (file, number) in enumerate(zip(files, numbers, strict=True)):
+        key = scene_of[file], own_id(number)
+        if (row := row_of.get(key, row_of.get((key[0], key[1].lstrip("0"))))) is None:
+            strangers.setdefault(key[0], at)
+        elif seen.setdefault(row, at) != at:
+            raise UsageError(f"lines {lines[seen[row]]} and {lines[at]} are about one object; keep one")
+        else:
+            owners[at] = row
+    missing = np.setdiff1d(np.arange(len(objects)), owners).tolist()
+    if not missing:
+        return owners, []
+
+    def name(row: int) -> str:
+        return f"object {some([objects.own_ids[row]])} of {objects.files.name(objects.scene[row])}"
+
+    for row in missing:
+        if (at := strangers.get(int(objects.scene[row]))) is not None:
+            raise UsageError(
+                f"line {lines[at]}: there is no object '{some([numbers[at]])}', and {name(row)} has no row; "
+                "the table seems to number the objects in another way, or to be of another segmentation"
+            )
+    lacking = f"no row for {counted(len(missing), 'object')}, such as {name(missing[0])}"
+    if len(missing) > MOST_MISSING * len(objects):
+        raise UsageError(f"has {lacking}; measure all objects")
+    return owners, [f"the measurements have {lacking}; these get the medians"]
+
+
+def _numbers(cells: Sequence[str], lines: Sequence[int], title: str) -> list[float]:
+    """Return the numbers of a column. It has only NaN if it is one of text."""
+    distinct = {cell for cell in set(cells) if cell.casefold() not in _NO_VALUE}
+    by_point = parsed_numbers(distinct, ".")
+    by_comma = parsed_numbers(distinct, ",") if any("," in cell for cell in distinct) else {}
+    if by_point and by_comma:
+        raise UsageError(
+            f"'{some([title])}' is ambiguous: a comma may mark decimals or thousands; use points"
+        )
+    if not (values := by_point or by_comma):
+        wrong = {cell for cell in distinct if not is_number(cell)}
+        if distinct and not wrong:
+            raise UsageError(f"'{some([title])}' mixes points and commas; write numbers like 1234.5")
+        if 2 * sum(cell in wrong for cell in cells) < sum(cell in distinct for cell in cells):
+            line, cell = next(pair for pair in zip(lines, cells, strict=True) if pair[1] in wrong)
+            raise UsageError(f"line {line}: '{some([cell])}' under '{some([title])}' is no number")
+    return [values.get(cell, np.nan) for cell in cells]
+
+
+def _check_places(across: NDArray[np.float32], title: str, objects: Objects) -> None:
+    """Raise `UsageError` if the positions (N,) in a table have nothing to do with those of its objects."""
+    rows = np.flatnonzero(np.isfinite(across))
+    rows = rows[objects.scene[rows] == np.bincount(objects.scene[rows], minlength=1).argmax()]
+    pair = across[rows], objects.boxes(rows)[:, ::2].mean(1)
+    if len(rows) >= 10 and all(one.std() for one in pair) and abs(np.corrcoef(*pair)[0, 1]) < 0.8:
+        raise UsageError(
+            f"'{some([title])}' does not say where the objects with these numbers are; the table seems to "
+            "number them in another way, or to be of another segmentation"
+        )

@@ -1,0 +1,1 @@
+"""What the classes of objects rest on: each object itself, perhaps its surroundings, and the user's table."""

@@ -1,0 +1,63 @@
+"""The user's own table of measurements is joined by file and object."""
+
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from stopgrad.data.objects.measurements import read_measurements
+from stopgrad.errors import UsageError
+
+from .fields import CENTRES, found, write_study
+
+KEYS = [(f"f{field}", number) for field in range(2) for number in range(1, 13)]
+
+
+def read(head, line, keys=KEYS):
+    write_study(2)
+    lines = [line.format(f=file, n=number, m=number - 1, x=CENTRES[number - 1][0]) for file, number in keys]
+    Path("own.csv").write_text("\n".join([head, *lines]), encoding="utf-8")
+    return read_measurements(Path("own.csv"), found("masks").images.store)
+
+
+@pytest.mark.parametrize(
+    ("head", "line"),
+    [
+        ("file,object,size", "{f}.png,{n},{n}.5"),
+        ("Results\n\nobject;size;file", "{n};{n},5;C:\\data\\{f}.png"),
+        (",label,centroid-1,size,image,well,dose,note", "{m},{n}.0,{x},{n}.5,{f},A1,3,fine"),
+        (
+            "ImageNumber,ObjectNumber,FileName_DNA,Metadata_Site,Location_Center_X,size",
+            "1,{n},{f}.png,2,{x},{n}.5",
+        ),
+    ],
+)
+def test_rows_find_their_objects_in_any_order_and_only_measurements_count(head, line):
+    table = read(head, line, [*KEYS[::-1], ("f9", 1)])
+    assert table.names == ["size"]
+    assert table.values[:, 0].tolist() == [number + 0.5 for _, number in KEYS]
+
+
+def test_a_few_objects_may_lack_a_row():
+    table = read("file,object,size", "{f},{n},{n}", KEYS[:3] + KEYS[4:])
+    assert np.flatnonzero(np.isnan(table.values)).tolist() == [3]
+    assert "object 4 of f0.png" in table.notes[0]
+
+
+@pytest.mark.parametrize(
+    ("head", "line", "keys", "says"),
+    [
+        ("file,object,size", "{f},{m},1", KEYS, "no object '0'.*another way"),
+        ("file,object,x,size", "{f},{n},{n},1", KEYS, "'x' does not say where"),
+        ("file,object,size", "{f},{n},1", KEYS[:12], "no row for 12 objects"),
+        ("file,object,size", "{f},{n},1", KEYS + KEYS[:1], "lines 2 and 26"),
+        ("file,object,size\nf0,1,big", "{f},{n},1", KEYS[1:], "line 2: 'big' under 'size'"),
+        ("file;object;size", "{f};{n};{n},500", KEYS, "ambiguous"),
+        ("file,size", "{f},1", KEYS, "no column 'object'"),
+        ("file,object,size", "other,{n},1", KEYS, "no column names these images"),
+        ("file,object,well", "{f},{n},1", KEYS, "no column holds measurements"),
+    ],
+)
+def test_a_table_that_does_not_fit(head, line, keys, says):
+    with pytest.raises(UsageError, match=rf"--measurements own\.csv: .*{says}"):
+        read(head, line, keys)
