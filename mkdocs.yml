@@ -115,6 +115,7 @@ nav:
           - reference/images_in_python.md
           - reference/scenes.md
           - reference/objects.md
+          - reference/describing_objects.md
           - reference/labels.md
           - reference/labelling_tools.md
       - Adapting and training:

@@ -439,7 +439,7 @@ def _using(run: Run, folder: str) -> Iterator[Step]:
             "Measure its accuracy. LABELLED is a folder that contains one folder of images for each class.",
             command,
         )
-    if run.settings.get("layers") != "fields":  # it needs outlines
+    if run.settings.get("layers") not in ("own", "fields"):  # these need outlines
         yield Step("Use the encoder in other programs.", f"stopgrad export {quote(folder)}")
 
 

@@ -52,6 +52,7 @@ class Describer:
 
     def __init__(self, source: ImageSource, objects: Objects) -> None:
         self.source, self.objects, self._rows = source, objects, cast(FilePart, source.images.part).rows
+        self._both: dict[bool, Description] = {}
         wishes, self._kept = source.inputs.wishes, read_kept(source.loaded.folder.path)
         self.wish = self._kept["surroundings"] = wishes.surroundings or self._kept["surroundings"]
         if wishes.exports and self.wish == AUTO and not source.loaded.takes_blocks:
@@ -121,6 +122,11 @@ class Describer:
 
     def description(self, with_surroundings: bool) -> Description:
         """Return one of the two descriptions."""
+        if with_surroundings not in self._both:
+            self._both[with_surroundings] = self._description(with_surroundings)
+        return self._both[with_surroundings]
+
+    def _description(self, with_surroundings: bool) -> Description:
         if self.source.loaded.sees_objects_alone:
             plain = Description(with_surroundings, neighbours=with_surroundings)
         elif with_surroundings:
