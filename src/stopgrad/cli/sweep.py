@@ -35,6 +35,14 @@ def sweep(
             metavar="PATH=A,B", help="Train with each of these values. Repeat it to train all combinations."
         ),
     ] = None,
+    ablate: Annotated[
+        bool,
+        typer.Option(
+            "--ablate",
+            help="Also train each method without its stop-gradient, predictor, moving average and weight "
+            "decay, and with DirectPred and IsoLoss.",
+        ),
+    ] = False,
     seeds: Annotated[int, typer.Option(min=1, metavar="N", help="Number of seeds for each training.")] = 3,
     out: Annotated[
         Path | None, typer.Option(help="Where to write the result. Default: runs/DATA-sweep.")
@@ -101,7 +109,8 @@ def sweep(
         result = job(
             method=methods, out=out, vary=_axes(vary or []), seeds=seeds, config=config, figure=figure,
             jobs=jobs, executor=executor, start_within=start_within, repeat_older=repeat_older, plan=plan,
-            few_labels=few_labels, folds=folds, transfer=transfer, model=model, quiet=quiet, **changes,
+            few_labels=few_labels, folds=folds, transfer=transfer, model=model, ablate=ablate, quiet=quiet,
+            **changes,
         )  # fmt: skip
     if as_json:
         show(result, True, [])
@@ -139,5 +148,5 @@ def _print(result: dict[str, Any]) -> None:
     for rows in result["shown"]:
         print(*_evaluation.aligned(rows), "", sep="\n")
     print(*result["notes"], "", sep="\n")
-    print(*(f"{kind:<12} {path}" for kind, path in result["files"].items()), sep="\n")
+    print(*(f"{kind:<14} {path}" for kind, path in result["files"].items()), sep="\n")
     _trials.print_end(result)

@@ -67,6 +67,9 @@ class EvaluationSettings(Frozen):
     online_lr: float | None = Field(None, gt=0)
     """Learning rate of the classifier that is trained beside the encoder, as in solo-learn: by SGD with the
     run's schedule, on features as they are. null trains it by Adam on standardised features."""
+    spectra: bool = False
+    """Also follow the eigenvalues of the projections and of the predictor, their alignment, and the centre,
+    as `stopgrad sweep --ablate` does."""
     hold_out: bool = True
     """cifar10, cifar100, stl10 and tiny-imagenet: keep the validation images out of the training. false
     trains on them too, as the papers do, but without their labels, and only if there is no data.limit."""

@@ -26,9 +26,11 @@ from stopgrad.data.sources import ArrayPart, Part
 from stopgrad.diagnostics.submodules import mode
 from stopgrad.evaluation.blocks import for_blocks, of_objects
 from stopgrad.evaluation.forward import Forward
-from stopgrad.evaluation.modes import has_modes, last_linear, measure_modes
+from stopgrad.evaluation.modes import has_modes, last_linear, matrix_of, measure_modes
 from stopgrad.evaluation.shares import ALONE, Shares
+from stopgrad.evaluation.spectra import measure_spectra
 from stopgrad.methods.method import Learner
+from stopgrad.methods.role_learner import RoleLearner
 from stopgrad.networks.adapted import Adapted
 from stopgrad.networks.encoders import Encoder
 from stopgrad.stored.summary import Measures
@@ -309,6 +311,27 @@ def measure_learner(learner: Learner, embedder: Embedder, part: ArrayPart, views
         rows["z"] = measure(plain.z, first.z, second.z)
         rows["p"] = measure(plain.p, first.p, second.p)
     return Measured(plain, rows, modes, diagnostics.quality_by_image(first.h, second.h))
+
+
+@torch.no_grad()
+def spectra_of(learner: Learner, embedder: Embedder, part: ArrayPart, views: AnyViews) -> Measures:
+    """Return `measure_spectra` of two views, in training mode as the loss sees them. Nothing is changed.
+
+    For a predictor of hidden patches, z is the mean of the visible tokens, and p that of the predicted ones.
+    """
+
+    def embed(x: Tensor) -> Sequence[Tensor]:
+        if not (isinstance(learner, RoleLearner) and learner.method.predictor.takes_positions):
+            return learner.embed(x)[1:]
+        patches = learner.patches(0, len(x))
+        tokens = learner.branch(x, learner.roles[0], patches).z
+        return tokens.mean(1), learner.predictor.at_positions(tokens, *patches).mean(1)
+
+    both = embedder.two_views(part, views)
+    with mode(learner, training=True):
+        each = [embedder._collect(embed, (pair[v] for pair in both.pairs), both.images, 2) for v in (0, 1)]
+    z, p = (torch.cat(node) for node in zip(*each, strict=True))
+    return measure_spectra(z, p, matrix_of(learner))
 
 
 def same_in_both_modes(learner: Learner, embedder: Embedder, part: ArrayPart) -> bool:

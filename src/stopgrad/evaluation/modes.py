@@ -35,7 +35,7 @@ def last_linear(projector: nn.Module) -> nn.Linear | None:
 
 def has_modes(learner: Learner) -> bool:
     """Whether the predictor is currently a matrix, and the projector has a linear layer."""
-    return _matrix(learner) is not None and last_linear(learner.projector) is not None
+    return matrix_of(learner) is not None and last_linear(learner.projector) is not None
 
 
 @torch.no_grad()
@@ -54,7 +54,7 @@ def measure_modes(learner: Learner, z: Views, p: Views, y: Views) -> dict[str, f
         ||diag(V^T F V)|| / ||F||, in [0, 1]; 1 if W_p and F have the same eigenvectors. ``z_square``,
         ``p_square``: E|z|^2, the trace of F, and E|p|^2. The result is empty if a value is not finite.
     """
-    weight = _matrix(learner)
+    weight = matrix_of(learner)
     assert weight is not None
     weight = weight.detach().cpu().double()
     if not all(bool(torch.isfinite(x).all()) for x in (weight, *z, *p, *y)):
@@ -79,7 +79,8 @@ def measure_modes(learner: Learner, z: Views, p: Views, y: Views) -> dict[str, f
     }
 
 
-def _matrix(learner: Learner) -> Tensor | None:
+def matrix_of(learner: Learner) -> Tensor | None:
+    """Return W_p (D, D) if the predictor is currently a matrix."""
     matrix = getattr(learner.predictor, "matrix", None)
     return matrix if isinstance(matrix, Tensor) else None
 

@@ -7,7 +7,7 @@ import torch
 
 from stopgrad.diagnostics.unlabelled import colour_share
 from stopgrad.evaluation.knn import knn_accuracy
-from stopgrad.evaluation.measures import materialise, measure_learner
+from stopgrad.evaluation.measures import materialise, measure_learner, spectra_of
 from stopgrad.methods.method import Learner
 from stopgrad.training.session import Session
 from stopgrad.training.state import TrainState
@@ -43,6 +43,8 @@ def evaluator(session: Session, state: TrainState) -> Callable[[], dict[str, Any
         row: dict[str, Any] = {**nodes, "quality": quality, **({"modes": modes} if modes else {})}
         if session.settings.self_training is not None:  # classes are learned at the cost of the quality
             return nodes
+        if own.spectra:
+            row["spectra"] = spectra_of(learner, session.embedder, judged, session.views)
         if judged.channels == 3 and len(judged) >= FEWEST_FOR_COLOURS:
             row["colour_share"] = colour_share(plain.h, judged.images)
         if judged is not val:

@@ -132,6 +132,9 @@ def _by_encoder(result: Result, settings: Mapping[str, Any]) -> dict[str, float]
     curve, before = result.series.get("knn") or [None], START if encoder["weights"] else UNTRAINED
     if curve[-1] is not None:
         numbers["validation_knn"] = curve[-1]
+    for name in ("centre_z", "alignment"):
+        if (last := (result.series.get(f"spectra.{name}") or [None])[-1]) is not None:
+            numbers[f"spectra.{name}"] = last
     is_first_step = before == START or is_calibrated or encoder["first_layer"] == "random"
     if curve[0] is not None and is_first_step and any(name.startswith(f"{before}.") for name in numbers):
         numbers[f"{before}.validation_knn"] = curve[0]

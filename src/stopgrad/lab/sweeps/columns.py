@@ -36,6 +36,8 @@ MEASURES = {
     "validation_knn": Measure("validation kNN, %", ("validation_knn",)),
     "quality": Measure("quality, bits", ("quality",), 1, 2, "validation_knn"),
     "effective_rank": Measure("rank", ("h.effective_rank",), 1, 1),
+    "centre": Measure("centre", ("spectra.centre_z",), 1, 2),
+    "alignment": Measure("alignment", ("spectra.alignment",), 1, 2),
     **{f"solved_{name}": _accuracy(name, SOLVED, "solved layer: ") for name in PLAIN},
     "solved_quality": Measure("solved layer: quality, bits", (f"{SOLVED}quality",), 1, 2, "solved_knn"),
 }

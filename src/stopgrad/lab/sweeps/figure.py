@@ -1,5 +1,6 @@
 """The figures of a sweep: the mean of each line with its interval, and its learning curves."""
 
+from collections.abc import Sequence
 from itertools import cycle, product
 
 import numpy as np
@@ -10,7 +11,7 @@ from stopgrad.lab.ledger.statistics import student
 from stopgrad.lab.ledger.sweep import Line
 from stopgrad.lab.page import traces
 from stopgrad.lab.sweeps.columns import Measure
-from stopgrad.lab.sweeps.tables import Table, name_of, title_of
+from stopgrad.lab.sweeps.tables import ABLATION, NOTHING, Table, name_of, title_of
 from stopgrad.report.figures.style import escaped
 from stopgrad.theory.figures import style
 
@@ -23,6 +24,23 @@ CURVES = {
     "loss": ("loss", 1),
 }  # fmt: skip
 """Series of a trial -> the title of its axis, and its scale."""
+SEE_SPECTRA = (
+    "The first three panels show one seed, from the largest eigenvalue (dark) to the smallest. F is the "
+    "correlation of the projections z, and u are its eigenvectors.<br>If the predictor is no matrix, "
+    "W<sub>p</sub> is its best linear fit. Bands cover all seeds."
+)
+HEADINGS = (
+    "eigenvalues of F", "eigenvalues of W<sub>p</sub>", "|cos(u, W<sub>p</sub> u)|",
+    "is W<sub>p</sub> symmetric and positive?", "centre",
+)  # fmt: skip
+SHARES = {
+    "alignment": ("alignment, weighted by F", 3, style.RED),
+    "asymmetry": ("asymmetry", 4, style.BLUE),
+    "negative": ("share of negative eigenvalues", 4, style.ORANGE),
+    "centre_p": ("centre of p", 5, style.PURPLE),
+    "centre_z": ("centre of z", 5, style.GREEN),
+}
+"""Measure of `measure_spectra` -> its name in the legend, its column and its colour."""
 SPREAD = 0.3
 """Share of the distance between two values over which methods are spread, so that no bar hides another."""
 
@@ -51,6 +69,8 @@ def picture(table: Table, title: str, along: str | None = None) -> style.Sketch:
                 for line in series[name]
             }
             _means(figure, places, measure, name, colours.get(name, style.GREY), col)
+        if along == ABLATION:  # they have no order
+            figure.update_traces({"mode": "lines+markers"}, mode="markers")
         span = (-0.5, len(ticks) - 0.5)
         style.axes(figure, escaped(along or ""), measure.title, col=col, x_range=span)
         figure.update_xaxes(tickvals=list(range(len(ticks))), ticktext=ticks, col=col)
@@ -76,6 +96,40 @@ def curves(table: Table, title: str) -> style.Sketch | None:
             style.line(figure, band.x, mean, name, colour, dash=dash, col=col)
     for col, measure in enumerate(shown, start=1):
         style.axes(figure, "step", CURVES[measure][0], col=col)
+    return figure
+
+
+def spectra(lines: Sequence[Line]) -> style.Sketch | None:
+    """Draw a row for each line: the four panels of Tian et al. 2021, Fig. 2, and the centre; or nothing."""
+    lines = [line for line in lines if any("spectra.s" in own.result.series for own in line.records.values())]
+    if not lines:
+        return None
+    figure = style.sketch(
+        escaped(f"The ablations of {title_of(lines[0])}"), SEE_SPECTRA, rows=len(lines), height=190, gap=0.05,
+        panels=[*HEADINGS, *[""] * len(HEADINGS) * (len(lines) - 1)], row_gap=0.22 / len(lines),
+    )  # fmt: skip
+    for row, line in enumerate(lines, start=1):
+        seeds = [own.result.series for own in line.records.values() if "spectra.s" in own.result.series]
+        for col, name in enumerate(("s", "p", "cosine"), start=1):
+            spectrum = seeds[0].get(f"spectra.{name}", ())
+            steps = [step for step, own in zip(seeds[0]["step"], spectrum, strict=False) if own]
+            values = np.array([own for own in spectrum if own], dtype=float).T
+            for rank, curve in reversed(list(enumerate(values))):
+                colour = style.VIRIDIS[rank * (len(style.VIRIDIS) - 1) // len(values)]
+                look = {"color": colour, "width": 1.3}
+                style.scatter(
+                    figure, "", x=steps, y=curve, mode="lines", line=look, showlegend=False, row=row, col=col
+                )
+        for name, (title, col, colour) in SHARES.items():
+            traces.draw(
+                figure, traces.collect(seeds, f"spectra.{name}", "step"), title, colour, row=row, col=col
+            )
+        varied = {path: value for path, value in line.values.items() if path != ABLATION}
+        title = name_of(line.values[ABLATION].replace(NOTHING, "unchanged"), varied)
+        for col, span in enumerate((None, None, (0, 1.05), (0, 2), (0, 1.05)), start=1):
+            x, y = "step" * (row == len(lines)), "<br>".join(map(escaped, title.split(", "))) * (col == 1)
+            style.axes(figure, x, y, row=row, col=col, y_range=span)
+    style.logarithmic(figure, "y", col=1)
     return figure
 
 

@@ -3,7 +3,7 @@
 import math
 import os
 import re
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache, reduce
 from itertools import starmap
@@ -13,12 +13,13 @@ from typing import Any
 from stopgrad._utils.own import Own
 from stopgrad._utils.progress import note
 from stopgrad.config import flags
+from stopgrad.config.cost import passes_per_image
 from stopgrad.config.inspection import inspect
 from stopgrad.config.layers import section
 from stopgrad.config.machine import resolve_device
 from stopgrad.config.own_code import with_own_code
 from stopgrad.config.parse import leaves, merge, nested, read_yaml
-from stopgrad.config.recipes import MADE_FOR, OF_DATA, ONE_CORE, ONE_GPU, RECIPES
+from stopgrad.config.recipes import MADE_FOR, OF_DATA, ONE_CORE, ONE_GPU, RECIPES, SMALL_VIT
 from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import AXES, OPTIONS, RunSettings
 from stopgrad.data.finding.data_names import folder_of, path_of, with_path
@@ -32,8 +33,9 @@ from stopgrad.lab.ledger.runner import Job
 from stopgrad.lab.ledger.schema import Trial, canonical
 from stopgrad.lab.ledger.scores import Further, Scoring
 from stopgrad.lab.ledger.sweep import Sweep, Variant
+from stopgrad.lab.sweeps.ablations import ABLATIONS
 from stopgrad.lab.sweeps.files import Files, places_in
-from stopgrad.lab.sweeps.tables import name_of
+from stopgrad.lab.sweeps.tables import ABLATION, NOTHING, name_of
 from stopgrad.methods.catalog import entry_of
 from stopgrad.networks._given import name_of as module_name
 from stopgrad.runs.images import with_changes
@@ -80,10 +82,11 @@ class Grid:
 
     Attributes:
         sweep: its variants.
-        settings: those of each variant.
+        settings: those of each variant, without the ablations.
         steps: name of a job -> its number of training steps.
         found: the images of the first variant.
         files: what the trials read.
+        left_out: a sentence for each ablation that a method does not allow.
     """
 
     sweep: Sweep
@@ -91,11 +94,13 @@ class Grid:
     steps: dict[str, int]
     found: Survey
     files: Files
+    left_out: list[str]
 
     @classmethod
     def of(
         cls, methods: Mapping[str, Any], changes: Mapping[str, Any], axes: Mapping[str, Sequence[Any]],
         seeds: int, config: str | Path | None = None, encoder: OwnEncoder | None = None,
+        ablate: bool = False,
     ) -> "Grid":  # fmt: skip
         """Resolve the settings of all trials, so that a mistake shows before the first one starts.
 
@@ -105,26 +110,33 @@ class Grid:
             axes: see `axes_of`.
             seeds: the number of seeds, which count from 1.
             encoder: the user's own, for all trials.
+            ablate: whether each variant is followed by its `ABLATIONS`.
 
         Raises:
             UsageError: for wrong settings, or missing files.
         """
-        if (count := len(methods) * seeds * math.prod(map(len, axes.values()))) > MOST_TRIALS:
+        count = len(methods) * seeds * math.prod(map(len, axes.values())) * (1 + ablate * len(ABLATIONS))
+        if count > MOST_TRIALS:
             raise UsageError(f"the sweep has {count:,} trials, and at most {MOST_TRIALS:,} are allowed")
         imported = {name: with_own_code({"method": method}) for name, method in methods.items()}
         module = encoder and encoder.built(1)
         if module is not None:  # no recipe replaces its first layer, or expects it to take several sizes
             own = {"name": module_name(module), "first_layer": "random", "stem": "auto"}
             changes = merge({"encoder": own, "view_scale": 1.0}, changes)
+        if ablate:
+            changes = merge({"evaluation": {"spectra": True}}, changes)
+        keeping = _keeping_views(imported, changes)
+        has_mask = any(map(_has_mask, imported.values()))
         written = {} if config is None else read_yaml(Path(config))
         written = {} if "method" in written else written  # else its parts are those of that method alone
 
         def settings_of(method: str, values: Mapping[str, Any], without: Collection[str]) -> RunSettings:
             by_depth = sorted(values, key=lambda path: path.count("."))  # a part comes before its options
-            layers = [_without(changes, without), *(nested(path, values[path]) for path in by_depth)]
+            shared = _without(changes, {*without, *["views"] * (method in keeping)})
+            layers = [shared, *(nested(path, values[path]) for path in by_depth)]
             own = reduce(merge, map(with_own_code, layers), imported[method])
             given = _without(given_settings(own, config, None), {*without} - leaves(own).keys())
-            given = _with_one_recipe(with_own_inputs(given))
+            given = _with_one_recipe(with_own_inputs(given), has_mask)
             try:
                 return resolve(given, inspect(given, module))
             except UsageError as error:
@@ -136,10 +148,28 @@ class Grid:
         resolved: dict[str, RunSettings] = {}
         steps: dict[str, int] = {}
 
-        def variant(method: str, values: Mapping[str, Any]) -> Variant:
+        left_out: dict[str, None] = {}
+
+        def plain(method: str, values: Mapping[str, Any]) -> Variant:
             without = lacking(method, values)
             own = {path: value for path, value in values.items() if path not in without}
-            name, settings = name_of(method, own), settings_of(method, own, without)
+            return variant(
+                method, own | {ABLATION: NOTHING} if ablate else own, settings_of(method, own, without)
+            )
+
+        def ablated(whole: Variant) -> Iterator[Variant]:
+            yield whole
+            settings = resolved[name_of(whole.method, whole.values)]
+            for name, changes_to in ABLATIONS.items():
+                try:
+                    changed = resolve({**settings.model_dump(mode="json"), **changes_to(settings)})
+                except UsageError as error:
+                    left_out[f'{whole.method} has no line "{name}": {error}.'] = None
+                else:
+                    yield variant(whole.method, {**whole.values, ABLATION: name}, changed)
+
+        def variant(method: str, own: Mapping[str, Any], settings: RunSettings) -> Variant:
+            name = name_of(method, own)
             images = surveyed(settings.data).images
             _check_start(settings, images, name)
             settings = resolved[name] = settings.but(data=_absolute(settings.data))
@@ -153,11 +183,13 @@ class Grid:
             steps.update(
                 {job.name: settings.epochs * (images // settings.batch_size) for job in jobs.values()}
             )
-            return Variant(method, own, jobs)
+            return Variant(method, own, jobs, passes_per_image(settings))
 
-        sweep = Sweep.grid(methods, axes, variant)
+        sweep = Sweep.grid(methods, axes, plain)
         settings = list(resolved.values())
-        return cls(sweep, settings, steps, surveyed(settings[0].data), files)
+        if ablate:
+            sweep = Sweep([own for whole in sweep.variants for own in ablated(whole)])
+        return cls(sweep, settings, steps, surveyed(settings[0].data), files, list(left_out))
 
     def scored(self, asked: Asked, transfer: Transfer) -> "Grid":
         """Return the grid whose encoders are also scored in these ways; `UsageError` without labels."""
@@ -176,7 +208,14 @@ class Grid:
         """Return the settings that differ between variants, but are neither varied nor a method's."""
         varied = {path for variant in self.sweep.variants for path in variant.values}
         varied |= {"views"} if "ignore" in varied else set()
-        known = tuple(f"{path}." for path in (*varied, *AXES, "terms", "method", "projector.final_bn"))
+        if any(own.view_roles or isinstance(own.views, Own) for own in self.settings):
+            varied |= {
+                "views",
+                "view_roles",
+                "view_count",
+            }  # they are a method's, and the table has their cost
+        of_method = (*AXES, "terms", "method", "projector.final_bn", "projector.kind")
+        known = tuple(f"{path}." for path in (*varied, *of_method))
         each = [leaves(settings.model_dump(mode="json")) for settings in self.settings]
         paths = dict.fromkeys(path for own in each for path in own if not f"{path}.".startswith(known))
         return [path for path in paths if any(own.get(path) != each[0].get(path) for own in each)]
@@ -197,7 +236,23 @@ class Grid:
         return list(dict.fromkeys(found))
 
 
-def _with_one_recipe(changes: Mapping[str, Any]) -> dict[str, Any]:
+def _keeping_views(methods: Mapping[str, Mapping[str, Any]], changes: Mapping[str, Any]) -> list[str]:
+    """Return the methods whose own views stay, although ``changes`` has views for the other methods."""
+    own, shared = [name for name, method in methods.items() if "views" in method], changes.get("views")
+    is_whole = shared is not None and (not isinstance(shared, Mapping) or bool({"kind", "first"} & {*shared}))
+    if not own or not is_whole or len(own) == len(methods):
+        return []
+    note(f"views applies only to {', '.join(name for name in methods if name not in own)}")
+    return own
+
+
+def _has_mask(method: Mapping[str, Any]) -> bool:
+    """Whether the settings of a method, from `with_own_code`, hide patches."""
+    usual = entry_of(method["method"]).method.model_dump(include={"view_roles"}, exclude_none=True)
+    return any(role.get("mask") is not None for role in section(merge(usual, method), "view_roles").values())
+
+
+def _with_one_recipe(changes: Mapping[str, Any], has_mask: bool) -> dict[str, Any]:
     """Choose one recipe for all methods, without a teacher and whatever the speed of this machine is today.
 
     `pretrain` would give each method the recipe that suits it best, so that a table would compare recipes.
@@ -207,6 +262,8 @@ def _with_one_recipe(changes: Mapping[str, Any]) -> dict[str, Any]:
         return dict(changes)
     if is_known or section(changes, "encoder").get("weights"):
         return {"teacher": None, **changes}
+    if has_mask:  # one method needs tokens, so all get a ViT
+        return {**changes, "recipe": SMALL_VIT}
     device = changes.get("device", "auto")
     on_cuda = device == "cuda" or (device == "auto" and resolve_device("auto") == "cuda")
     usual = ONE_GPU if on_cuda else ONE_CORE

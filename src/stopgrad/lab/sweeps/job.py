@@ -1,6 +1,7 @@
 """`stopgrad sweep`: train a grid of methods, settings and seeds, and end in a table."""
 
 import os
+import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from html import escape
@@ -33,7 +34,7 @@ from stopgrad.lab.ledger.scores import BASELINES, SCORING
 from stopgrad.lab.ledger.store import TrialStore
 from stopgrad.lab.sweeps import tables
 from stopgrad.lab.sweeps.columns import further
-from stopgrad.lab.sweeps.figure import curves, picture
+from stopgrad.lab.sweeps.figure import curves, picture, spectra
 from stopgrad.lab.sweeps.grid import Grid, axes_of
 from stopgrad.lab.sweeps.printing import SUFFIXES, print_figure
 from stopgrad.stored.run import RunFolder
@@ -50,7 +51,8 @@ class SweepResult(TableResult):
         rows: for each line its ``method``, the ``values`` that vary, its ``seeds``, and for each measure the
             ``mean``, the ``std``, and the ``low`` and ``high`` end of the 95 % interval. Accuracies are
             fractions. A measure describes the encoder as trained, unless its name begins with ``solved_``.
-        differences: the same for the first method ``minus`` each of the others, seed by seed.
+        differences: the same for the first method ``minus`` each other one, and for each ablation minus its
+            method, seed by seed.
         files: the paths of the tables and of the figure.
         runs: name of a trial -> the folder of its run.
         failed: name of a trial -> its error.
@@ -77,6 +79,7 @@ def sweep(
     out: str | Path | None = None,
     *,
     vary: Mapping[str, Sequence[Any]] | None = None,
+    ablate: bool = False,
     seeds: int = 3,
     labels: str | Path | None = None,
     model: str | nn.Module | Callable[[], nn.Module] | None = None,
@@ -113,6 +116,8 @@ def sweep(
         out: folder for the tables and the trials; by default ``runs/DATA-sweep``.
         vary: path of a setting -> its values, such as ``{"predictor.eps": [0, 0.1]}``. All combinations are
             trained. The option of a part applies only to the methods that have it, also among ``settings``.
+        ablate: whether to also train each method without its stop-gradient, its predictor, its moving average
+            and its weight decay, and with DirectPred and IsoLoss, as far as it allows.
         seeds: number of seeds of each training.
         labels: file with a table of labels. They are used for evaluation only.
         model: name of the encoder, as for `pretrain`. Or your own: a class or function that builds it, so
@@ -163,12 +168,14 @@ def sweep(
     deadline = runner.deadline_of(start_within)
     with display(not quiet):
         with phase("Planning the trials", kept=False), listed_once():
-            grid = Grid.of(methods, changes, axes, seeds, config, encoder).scored(asked, transfer)
+            grid = Grid.of(methods, changes, axes, seeds, config, encoder, ablate).scored(asked, transfer)
         folder = _folder(out, grid.settings[0])
         store, trials = TrialStore(folder / TRIALS), grid.sweep.jobs()
         done = runner.stored(trials, store, repeat_older)
         set_up = _set_up(grid, axes)
-        for line in () if quiet else (*describe(grid.found.read), set_up, _counted(done, grid)):
+        for line in (
+            () if quiet else (*describe(grid.found.read), set_up, *grid.left_out, _counted(done, grid))
+        ):
             note(line)
         at_once = _at_once(done, executor) if jobs is None else jobs
         if plan:
@@ -182,11 +189,15 @@ def sweep(
         done = done.with_failures(run(grid.sweep.scoring(store), title=SCORING))
     table = tables.Table.with_baselines(grid.sweep.lines(store), further(grid.sweep.scores))
     notes = [set_up, *tables.cautions(table.lines, grid.found.read)]
-    notes += [*tables.failures(table.lines), *tables.unscored(table.lines)]
+    notes += [*tables.failures(table.lines), *tables.unscored(table.lines), *grid.left_out]
     if differing := grid.further_differences():
         notes.append(f"The lines also differ in their defaults of {', '.join(differing)}.")
     if changed := grid.changed_parts():
         notes.append(f"In this recipe, {', and '.join(changed)}.")
+    if "quality" in table.measures and any(own.views != grid.settings[0].views for own in grid.settings):
+        notes.append(
+            "Each line's quality is measured on its own views, so lines with other views do not compare."
+        )
     if encoder is not None and isinstance(encoder.passed, nn.Module) and seeds > 1:
         notes.append(
             "All seeds start from the weights of your module. Give its class, and each draws its own."
@@ -194,8 +205,12 @@ def sweep(
     files = table.write(folder, store, notes)
     if table.measures:
         title = f"A sweep on {_data(grid.settings[0])}"
-        means = picture(table, title, next(iter(axes), None))
-        files |= _write_figures(folder, {"figure": means, "curves": curves(table, title)})
+        means = picture(table, title, tables.ABLATION if ablate else next(iter(axes), None))
+        figures = {"figure": means, "curves": curves(table, title)}
+        for at, name in enumerate(methods if ablate else (), start=1):
+            own = spectra([line for line in table.lines if line.name == name])
+            figures["spectra" if len(methods) == 1 else f"spectra-{at}"] = own
+        files |= _write_figures(folder, figures)
         if figure is not None:
             files["figure"] = _write_figure(means, Path(figure))
     entries = {
@@ -214,6 +229,9 @@ def sweep(
 def _write_figures(folder: Path, figures: Mapping[str, Sketch | None]) -> dict[str, str]:
     """Write each figure as a page and as PDF, and return kind -> path. No earlier one stays in its place."""
     files = {}
+    for path in folder.glob("spectra*"):
+        if re.fullmatch(r"spectra(-\d+)?\.(html|pdf)", path.name):
+            path.unlink(missing_ok=True)
     for name, sketch in figures.items():
         for suffix in ("html", "pdf"):
             (path := folder / f"{name}.{suffix}").unlink(missing_ok=True)

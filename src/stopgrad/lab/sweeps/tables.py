@@ -27,6 +27,9 @@ NAMES = {
     "simsiam": "SimSiam",
     "directpred": "DirectPred",
     "isoloss": "IsoLoss",
+    "dino": "DINO",
+    "ijepa": "I-JEPA",
+    "mean-shift": "mean shift",
     "raft": "RAFT",
     "sigreg": "SIGReg",
     "simclr": "SimCLR",
@@ -38,6 +41,7 @@ NAMES = {
 CURVES = {
     "loss": "loss", "validation_knn": "knn", "quality": "quality", "effective_rank": "h.effective_rank",
     "std_of_z": "z.std",
+    **{name: f"spectra.{name}" for name in ("centre_z", "centre_p", "alignment", "asymmetry", "negative")},
 }  # fmt: skip
 """Column of ``curves.csv`` -> the series of a trial. None includes a solved layer."""
 ABLATION, NOTHING = "ablation", "none"
@@ -105,7 +109,9 @@ class Table:
         """Return the heading and the rows of each table as text: the means, and then the `leads`."""
         main = {name: own for name, own in self.measures.items() if name in MEASURES}
         further = {name: own for name, own in self.measures.items() if name not in MEASURES}
-        compared = {name: own for name, own in main.items() if name != "effective_rank"}
+        compared = {
+            name: own for name, own in main.items() if name not in ("effective_rank", "centre", "alignment")
+        }
         means, leads = self._cells(main), list(self.leads())
         if len({line.passes for line in self.lines if line.passes is not None}) > 1:
             costs = ["-" if line.passes is None else f"{line.passes:.3g}" for line in self.lines]
@@ -168,6 +174,11 @@ class Table:
         if {"quality", "solved_quality"} & {*self.measures}:
             said += " The images have no labels, so the quality of the features stands in for an accuracy."
         said += " The rank is the effective rank of the features."
+        if "centre" in self.measures:
+            said += (
+                " The centre is the length of the mean of the normalised projections: 1 is a collapse. The "
+                "alignment is 1 if the predictor has their eigenvectors."
+            )
         if any(FEW in name for name in self.further.keys() & self.measures.keys()):
             said += f" A number or share of labels is that of a linear probe, drawn {DRAWS} times."
         if any(OVER_FOLDS in name for name in self.measures):
@@ -225,7 +236,10 @@ class Table:
             for seed, record in line.records.items()
             for at in range(len(record.result.series.get("step", ())))
         ]
-        names = {"epoch": "epoch", "step": "step", **CURVES}
+        known = {name for *_, series, at in points if not at for name in series}
+        names = {"epoch": "epoch", "step": "step"} | {
+            own: name for own, name in CURVES.items() if name in known
+        }
         return {
             **self._labels([line for line, *_ in points]),
             "seed": [seed for _, seed, *_ in points],
