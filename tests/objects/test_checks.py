@@ -136,8 +136,16 @@ def test_right_marks_pass_whether_or_not_anything_shows(contrast):
 
 
 def test_marks_in_the_middle_or_on_the_background_pass():
+    assert len(found(marked(lambda x, y: (20 + x / 3, 20 + y / 3))).images) > 50  # a region near the corner
     assert len(found(marked(lambda x, y: (80 + x / 5, 80 + y / 5))).images) > 50
     assert len(found(marked(lambda x, y: (min(x + 13, 199), min(y + 13, 199)))).images) == 60
+
+
+def test_boxes_of_a_resized_copy_are_refused_although_the_file_states_the_right_size():
+    save("fields/f0.png", field("f0"))
+    for factor, says in ((2, "larger copy"), (0.4, "smaller copy")):
+        with pytest.raises(UsageError, match=says):
+            found(coco({"bbox": (factor * np.array(box)).tolist()} for box in BOXES))
 
 
 def series(axes="TYX"):

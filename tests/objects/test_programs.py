@@ -125,6 +125,13 @@ def test_imagej_measures_a_scan_in_inches():
     assert boxes(theirs("imagej/inches.csv")) == BOXES
 
 
+def test_an_empty_table_is_a_field_without_objects():
+    save("fields/f1.png", field("f1"))
+    theirs("skimage/points.csv", "f0_Results.csv")
+    text("given/f1_Results.csv", "\n")
+    assert "1 image without any object: f1.png" in notes("given")
+
+
 def test_imagejs_labels_name_rois_and_summaries_too():
     save("fields/f1.png", field("f1"))
     rows = [
@@ -221,6 +228,18 @@ def test_a_corner_wins_over_x_and_y(corner):
     assert boxes(write_rows("f0.csv", [("x", "y", *corner, "width", "height"), *rows])) == BOXES
 
 
+@pytest.mark.parametrize(
+    ("header", "row"),
+    [
+        (("X", "Area", "X.1", "Y"), (1, 197, 45.5, 15.5)),
+        (("label", "centroid.0", "centroid.1"), (1, 15, 45)),
+        (("objectnumber", "location_center_x", "location_center_y"), (1, 44.6, 15)),
+    ],
+)
+def test_headings_that_r_has_changed_mean_the_same(header, row):
+    assert boxes(write_rows("f0.csv", [header, row])) == [POINTS[1]]
+
+
 def test_three_decimal_places_are_no_thousands():
     rows = [(f"{x + 8.5:.3f}", f"{y + 8.5:.3f}", 17, 17) for x, y, _, _ in BOXES]
     assert boxes(write_rows("f0.csv", [("center_x", "center_y", "w", "h"), *rows])) == BOXES
@@ -262,6 +281,15 @@ def test_qupaths_other_shapes_are_no_objects(kind, others):
     file = collection("f0.geojson", *others, *(feature(box, kind) for box in BOXES))
     assert boxes(file) == BOXES
     assert "left out" in notes(file)
+
+
+def test_qupaths_export_of_all_objects_gives_its_cells_and_comes_back_whole():
+    given = theirs("qupath/f0.geojson")
+    assert boxes(given) == BOXES
+    write(given)
+    before, after = (loaded(f"{folder}/f0.geojson")["features"] for folder in ("given", "out"))
+    assert [one["properties"].pop("classification")["name"] for one in after[2::2]] == CLASSES
+    assert [one | {"properties": {}} for one in after] == [one | {"properties": {}} for one in before]
 
 
 def test_a_shape_that_only_passes_by_others_is_no_region():

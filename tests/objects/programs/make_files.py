@@ -1,9 +1,9 @@
 """Let other programs write the twelve discs of ``fields.py``.
 
-    python -m tests.objects.programs.make_files IJ.JAR
+    python -m tests.objects.programs.make_files IJ.JAR CLASS_PATH_OF_QUPATH
 
-The files beside this script are from ImageJ 1.52i, scikit-image 0.26, napari 0.10, Datumaro 1.13 (which
-exports for CVAT), labelme 6.3, Cellpose 4.3 and Ultralytics 8.4. The tests need none of these.
+The files beside this script are from ImageJ 1.52i, QuPath 0.5.1, scikit-image 0.26, napari 0.10, Datumaro
+1.13 (which exports for CVAT), labelme 6.3, Cellpose 4.3 and Ultralytics 8.4. The tests need none of these.
 """
 
 import subprocess
@@ -34,6 +34,11 @@ def imagej():
         tifffile.imwrite(f"{given}/mask.tif", mask(dtype="u1"), metadata=None)
         java = "java", "-Djava.awt.headless=true", "-cp", sys.argv[1]
         subprocess.run([*java, HERE / "WithImageJ.java", given, folder("imagej")], check=True)
+
+
+def qupath():
+    written = folder("qupath") / "f0.geojson"
+    subprocess.run(["java", "-cp", sys.argv[2], HERE / "WithQuPath.java", written], check=True)
 
 
 def scikit_image():
@@ -124,5 +129,5 @@ def ultralytics():
 
 
 if __name__ == "__main__":
-    for program in (imagej, scikit_image, napari, cvat, labelme, cellpose, ultralytics):
+    for program in (imagej, qupath, scikit_image, napari, cvat, labelme, cellpose, ultralytics):
         program()

@@ -97,7 +97,9 @@ def _crowded(marks: Mapping[int, Marks], scenes: Scenes) -> str | None:
     middles = np.concatenate([_middles(own.outlines) / scenes.sides[at, ::-1] for at, own in marks.items()])
     low, high = middles.min(0), middles.max(0)
     is_scaled = (
-        high.max() <= min(_CORNER, 1.5 * high.min()) and (3 * low < 1 - high).all() and (3 * low < high).all()
+        high.max() <= min(_CORNER, 1.5 * high.min())
+        and (3 * low < 1 - high).all()
+        and (low < min(1 / 3, 0.05 + 8 / len(middles)) * high).all()
     )
     if not is_scaled or high.prod() ** len(middles) > _CHANCE:
         return None

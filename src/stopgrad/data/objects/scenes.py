@@ -37,7 +37,7 @@ class Marks(NamedTuple):
 
     Attributes:
         left_out: the number of further shapes that are no objects, by the words that say why.
-        reach: the largest x and y of any mark, before it was cut off. None if the file states the size.
+        reach: the largest x and y of any mark, before it was cut off. None for a mask.
         orientation: the EXIF tag that was applied to them.
         is_assumed: whether the scene has such a tag, and nothing says if the marks were drawn with it.
         are_regions: whether they are no objects if any other scene has marks without this flag.
@@ -65,7 +65,7 @@ class Canvas(NamedTuple):
         """Return objects, which are given with their ids, as they lie in the upright scene."""
         listed = list(objects)
         marks = self.of(Outlines.of(listed, self.height, self.width, self.unites), left_out)
-        if self.is_stated or not listed:
+        if not listed:
             return marks
         return marks._replace(reach=np.max([far_corner(shape) for _, shape in listed], 0).tolist())
 

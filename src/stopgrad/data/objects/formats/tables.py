@@ -41,7 +41,7 @@ SUFFIXES = (".csv", ".tsv", ".xlsx")
 _COLUMNS = "give x (across) and y (down); add width and height for boxes, or give xmin, ymin, xmax and ymax"
 _MISSING = {"", "nan", "na", "n/a", "#n/a", "null", "none", "<na>"}
 _TIMES, _SLICES = (
-    ("frame", "t", "time", "timepoint", "positiont"),
+    ("frame", "t", "timepoint", "positiont"),
     ("slice", "z", "plane", "zslice", "positionz"),
 )
 _OF_CELLPROFILER = ("locationcenterz", "areashapecenterz")
@@ -55,7 +55,9 @@ Cells = dict[str, list[str]]
 def read(file: Path, scenes: Scenes, scene: int) -> dict[int, Marks]:
     """Read the rows about these scenes. A table that is named after its ``scene`` need not name it again."""
     rows = _rows(file)
-    header, positions, first = _header(list(islice(rows, LOOKED_AT)), scenes)
+    if not (first := list(islice(rows, LOOKED_AT))) and scene >= 0:  # ImageJ's, if it has found nothing
+        return {scene: scenes.canvas(scene).marks([])}
+    header, positions, first = _header(first, scenes)
     program = positions.known and positions.known.program
     places = _places(header, positions)
     if (named := _of_files(header, first, scenes, positions.places.values())) is not None:

@@ -43,7 +43,7 @@ def read(file: Path, scenes: Scenes, scene: int) -> dict[int, Marks]:
     layout, canvas = scenes.once(_layout), scenes.canvas(scene, upright=True)
     size, end = np.array([canvas.width, canvas.height]), 5 if layout.key_points else None
     shapes = ((at, _geometry(at, layout.shape(words)[:end], size)) for at, words in _lines(file))
-    return {scene: canvas._replace(is_stated=True).marks(shapes)}
+    return {scene: canvas.marks(shapes)}
 
 
 def _lines(file: Path) -> Iterator[tuple[int, list[str]]]:
