@@ -190,6 +190,12 @@ def ellipse(left: float, top: float, right: float, bottom: float) -> NDArray[np.
     return np.asarray((left, top) + shares * (right - left, bottom - top))
 
 
+def corners_of(box: Sequence[float]) -> NDArray[np.float64]:
+    """Return the four corners of a box."""
+    left, top, right, bottom = box
+    return np.array([(left, top), (right, top), (right, bottom), (left, bottom)], float)
+
+
 def rotated(corners: NDArray[np.float64], degrees: float) -> NDArray[np.float64]:
     """Turn corners (P, 2) clockwise around their mean."""
     cos, sin, middle = np.cos(np.radians(degrees)), np.sin(np.radians(degrees)), corners.mean(0)
@@ -201,8 +207,9 @@ def united(shapes: Sequence[Geometry]) -> Geometry:
     if len(shapes) == 1:
         return shapes[0]
     outlined = [one if isinstance(one, list) else [one] for one in shapes if not isinstance(one, tuple)]
-    corners = (np.array(one)[[[0, 1], [2, 1], [2, 3], [0, 3]]] for one in shapes)
-    return [part for parts in outlined for part in parts] if outlined else [[one] for one in corners]
+    if outlined:
+        return [part for parts in outlined for part in parts]
+    return [[corners_of(one)] for one in shapes if isinstance(one, tuple)]
 
 
 def far_corner(geometry: Geometry) -> Sequence[float]:

@@ -178,7 +178,7 @@ def _paired(
                 "it the name and the subfolders of its image"
             )
         claims[ranked[-1][1]].append(((-min(way, 2), ranked[-1][0]), file))
-    paired = {}
+    paired = dict[Path, int]()
     for scene, rivals in sorted(claims.items()):
         best = [file for rank, file in rivals if rank == max(rivals)[0]]
         if best[1:] and not (
@@ -204,7 +204,7 @@ class _Folders:
     def __init__(self, place: Path, found: Sequence[Path], images: Sequence[str]) -> None:
         self._place = Path(os.path.abspath(place))
         self._below = [defaultdict[Path, set[str]](set), defaultdict[Path, set[str]](set)]
-        for below, paths in zip(self._below, (found, images), strict=True):
+        for below, paths in zip(self._below, ([*map(str, found)], images), strict=True):
             for folder in {Path(os.path.abspath(path)).parent for path in paths}:
                 for one in (folder, *folder.parents):
                     below[one.parent].add(_plain(one.name))

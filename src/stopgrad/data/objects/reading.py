@@ -43,7 +43,7 @@ def read_marks(kind: ModuleType, scenes: Scenes) -> dict[int, Marks]:
 
 
 def _are_equal(one: Outlines, other: Outlines) -> bool:
-    return all(map(np.array_equal, one, other))
+    return all(np.array_equal(getattr(one, name), getattr(other, name)) for name in _ARRAYS)
 
 
 def _without_regions(found: dict[int, Marks], scenes: Scenes) -> dict[int, Marks]:

@@ -100,7 +100,7 @@ class Scenes:
     files: Files
     grounds: dict[int, Ground]
     sides: Ints
-    forms: Ints
+    forms: np.ndarray
     settings: DataSettings
     place: Path
     sources: Mapping[Path, int]

@@ -102,7 +102,7 @@ def _geometry(annotation: dict[str, Any], scenes: Scenes) -> Geometry:
     if shape and not isinstance(shape[0], list):  # some programs leave out the list around a single polygon
         shape = [shape]
     if polygons := [[np.array(corners, float).reshape(-1, 2)] for corners in shape if len(corners) >= 6]:
-        return polygons
+        return [*polygons]
     left, top, width, height = map(float, annotation["bbox"])
     return left, top, left + width, top + height
 

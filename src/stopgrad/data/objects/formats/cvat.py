@@ -9,7 +9,16 @@ from xml.etree.ElementTree import Element, SubElement
 import numpy as np
 
 from stopgrad.data.objects.formats._documents import as_xml, refused_as, xml_in
-from stopgrad.data.objects.outlines import LINES, Geometry, ellipse, rotated, runs_in, united, unpacked
+from stopgrad.data.objects.outlines import (
+    LINES,
+    Geometry,
+    corners_of,
+    ellipse,
+    rotated,
+    runs_in,
+    united,
+    unpacked,
+)
 from stopgrad.data.objects.scenes import Classes, Marks, Scenes
 from stopgrad.errors import UsageError
 
@@ -73,9 +82,8 @@ def _geometry(shape: Element) -> Geometry:
         x, y, across, down = numbers("cx", "cy", "rx", "ry")
         return [[rotated(ellipse(x - across, y - down, x + across, y + down), angle)]]
     if shape.tag == "box":
-        left, top, right, bottom = box = numbers("xtl", "ytl", "xbr", "ybr")
-        corners = np.array([(left, top), (right, top), (right, bottom), (left, bottom)])
-        return [[rotated(corners, angle)]] if angle else tuple(box)
+        box = tuple(numbers("xtl", "ytl", "xbr", "ybr"))
+        return [[rotated(corners_of(box), angle)]] if angle else box
     points = np.array([point.split(",") for point in shape.attrib["points"].split(";")], float).reshape(-1, 2)
     return tuple(points[0].tolist()) if shape.tag == "points" else [[points]]
 

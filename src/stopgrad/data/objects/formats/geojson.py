@@ -103,7 +103,8 @@ def _regions(features: list[Feature], size: np.ndarray) -> list[bool]:
     if not any(is_of_qupath(_properties(one)) for one in features):
         return [False] * len(features)
     boxes = _boxes(features)
-    is_region = (boxes.high - boxes.low >= _FIELD * size).all(1) & [not _class(one) for one in features]
+    is_region = np.array([not _class(one) for one in features])
+    is_region &= (boxes.high - boxes.low >= _FIELD * size).all(1)
     is_region |= [_class(one) in (REGION, "Ignore*") or _type(one) == "tmaCore" for one in features]
     outer, inner = _nested(boxes)
     for at in np.flatnonzero(np.bincount(outer, minlength=len(features)) > 1):

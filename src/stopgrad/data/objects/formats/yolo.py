@@ -100,7 +100,7 @@ def _key_points(rows: np.ndarray) -> int:
         points = rows[:, 4 : 4 + count].reshape(len(rows), -1, each)
         if each == 3 and np.isin(points[..., 2], (0, 1, 2)).all():
             return count
-        places, is_seen = points[..., :2], points[..., :2].any(2)
+        places, is_seen = points[..., :2], np.asarray(points[..., :2].any(2))
         is_inside = (np.abs(places - rows[:, None, :2]) <= 0.75 * rows[:, None, 2:4]).all(2)
         # as the corner of a polygon, the size of a box would lie far from all else
         is_box = [
