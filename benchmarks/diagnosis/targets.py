@@ -31,6 +31,8 @@ from stopgrad.training.setup import build_trainer
 
 IMAGES, BATCH, EPOCHS = 1024, 64, 11
 MEASURES = ("prototypes_used", "teacher_information", "token_std", "position_share", "common_neighbours")
+VIT = {"recipe": "small-vit"}
+CONVNET = {"recipe": "one-core", "encoder": {"name": "convnet-64"}}
 OURS: tuple[tuple[str, dict[str, Any], str], ...] = (
     ("dino", {}, "healthy"),
     ("dino", {"target": {"centring": None}}, "few-prototypes"),
@@ -66,9 +68,9 @@ class Judged(NamedTuple):
 
 def ours(folder: Path, seed: int, method: str, changes: dict[str, Any]) -> Monitor:
     settings = complete(resolve({
-        "method": method, "recipe": "small-vit" if method == "ijepa" else "one-core", "seed": seed,
+        "method": method, "seed": seed, **(VIT if method == "ijepa" else CONVNET),
         "data": {"name": str(folder), "limit": IMAGES}, "epochs": EPOCHS, "batch_size": BATCH,
-        "device": "cpu", "threads": 1, "precision": "fp32", **changes,
+        "device": "cpu", "threads": 1, "precision": "fp32", "view_size": 24, **changes,
     }))  # fmt: skip
     session = Session.of(settings, make_fabric("cpu", "fp32"), load_dataset(settings.data, most=IMAGES))
     trainer = build_trainer(session, None, None)

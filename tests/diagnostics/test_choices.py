@@ -15,7 +15,7 @@ from stopgrad.diagnostics.remedies import NO_CENTRING, NO_SHARPENING
 from stopgrad.diagnostics.tokens import as_colours, of_tokens
 from stopgrad.stored.run import Run, RunFolder
 
-from .test_doctor import BROKEN
+from .test_doctor import BROKEN, run
 
 
 def drawn(*shape, seed=0):
@@ -104,6 +104,12 @@ def test_a_missing_centre_or_sharpening_is_the_cause_and_not_the_missing_predict
     settings = {"target": {"kind": "ema"}, "distance": distance}
     found = examine(BROKEN[verdict], {"settings": settings, "predictor": "identity", "stops_gradient": True})
     assert (found.cause, found.fixes[0].flags) == (cause, flags)
+
+
+def test_a_teacher_with_prototypes_needs_no_predictor():
+    readings = run(z__std=lambda _: 0.01, prototypes=lambda _: 64.0)
+    found = examine(readings, {"predictor": "identity", "stops_gradient": True})
+    assert (found.verdict, found.cause) == ("complete-collapse", None)
 
 
 class OwnDino(nn.Module):

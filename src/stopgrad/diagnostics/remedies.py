@@ -307,7 +307,7 @@ def cause_of(
         return None
     if facts.get("stops_gradient") is False:
         return NO_STOP_GRADIENT
-    if facts.get("predictor") == "identity":
+    if facts.get("predictor") == "identity" and "prototypes" not in readings[-1].scalars:
         return NO_PREDICTOR
     if verdict not in ("complete-collapse", "dimensional-collapse"):
         return None

@@ -12,7 +12,7 @@ from stopgrad.diagnostics.remedies import SETTLED
 # Few prototypes are in use if these are fewer than FEW_PROTOTYPES, and than a quarter of all
 FEW_PROTOTYPES = 5.0
 # A teacher is uniform if its probabilities tell fewer bits than this about the image
-LITTLE_INFORMATION = 0.05
+LITTLE_INFORMATION = 0.15
 # The tokens of an image are alike if their std is below this
 ALIKE = 0.1
 # Tokens know only their position if it explains at least this share of their variance
