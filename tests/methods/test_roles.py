@@ -15,6 +15,7 @@ from stopgrad.config.own_code import with_own_code
 from stopgrad.config.recipes import small_vit
 from stopgrad.config.resolve import resolve
 from stopgrad.errors import UsageError
+from stopgrad.methods.catalog import CATALOG
 from stopgrad.methods.pairing import Pair
 from stopgrad.networks._given import template_of
 from stopgrad.networks.encoders import EncoderSettings, build_encoder
@@ -221,3 +222,11 @@ def test_the_examples_are_short_and_learn_a_batch(name):
         losses.append(nodes.loss.item())
     learner.after_step(nodes, 0.5)
     assert losses[-1] < losses[0] - 0.01
+
+
+@pytest.mark.parametrize("name", ["dino", "ijepa", "mean-shift"])
+def test_a_users_copy_of_our_method_gets_the_same_networks(name):
+    ours, own = (resolve(with_own_code({"method": m})) for m in (name, CATALOG[name].method.but()))
+    assert own.method == "own"
+    for part in ("encoder", "projector", "predictor", "pairing", "view_size"):
+        assert getattr(own, part) == getattr(ours, part)

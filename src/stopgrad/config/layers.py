@@ -253,6 +253,8 @@ def layers_of(request: Request) -> list[Layer]:
     kinds = {axis: _kind(given, parts, axis) for axis in KINDS}
     own = _of_method(given, request.method)
     projector = getattr(entry.method, "projector", None) or entry.projector
+    if _head(given, request.method) == "prototypes":  # or the user's kind would discard the recipe's widths
+        projector = projector.but(kind="prototypes")
     layers: list[Layer] = [
         ("the rule 'usual method'", {"method": request.method}),
         (f"the method {request.method}", {**parts, "projector": projector.model_dump()}),

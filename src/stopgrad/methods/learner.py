@@ -146,7 +146,8 @@ class SiameseLearner(Learner):
         if projector.kind == "prototypes":
             _check_prototypes(method)
             compared = projector.prototypes
-        self.predictor: Predictor = method.predictor.build_for_grid(width, grid or 1)
+        predictor = method.predictor
+        self.predictor: Predictor = predictor.build_for_grid(width, grid) if grid else predictor.build(width)
         self.inverse = method.predictor.build(width) if "inv" in method.functions else None
         self.target = method.target.build(self.online, compared, images, teacher)
         extra = method.teacher

@@ -130,7 +130,8 @@ class RoleLearner(SiameseLearner):
         else:
             h = at(tokens_of(self.encoder.body, blanked(x, patches.context, self.grid)), hidden)
         z = _each(self.projector, h)
-        encoder, projector = self.target.network if isinstance(self.target, EmaTarget) else self.online  # type: ignore[misc]
+        target: Any = self.target.network if isinstance(self.target, EmaTarget) else self.online
+        encoder, projector = target
         with torch.set_grad_enabled(torch.is_grad_enabled() and not self.method.stops_gradient):
             t = _each(projector, at(tokens_of(encoder.body, x), hidden))
         return Branch(h.mean(dim=1), z, z, t, z)

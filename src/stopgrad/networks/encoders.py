@@ -185,7 +185,8 @@ class Encoder(nn.Module):
         if tokens.is_vit(self.body) and self._is_other_size(images):
             return tokens.pooled(self.body, images)
         features: Tensor = self.body(images)
-        return features.mean(dim=1) if features.ndim == 3 else features
+        has_tokens = features.ndim == 3 and self.settings.name.startswith(MODULE)
+        return features.mean(dim=1) if has_tokens else features
 
     def _is_other_size(self, images: Tensor) -> bool:
         built = cast(Any, self.body).patch_embed

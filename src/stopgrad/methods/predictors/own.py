@@ -26,7 +26,7 @@ class OwnPredictor(Own, PredictorOptions):
     positional: ClassVar[int] = 1
 
     def build(self, dim: int) -> "OwnPredictorModule":
-        return self.build_for_grid(dim, 1)
+        return OwnPredictorModule(OwnCode(self, dim=dim))
 
     def build_for_grid(self, dim: int, grid: int) -> "OwnPredictorModule":
         return OwnPredictorModule(OwnCode(self, dim=dim, patches=grid * grid))

@@ -4,6 +4,7 @@ Legend: B images, K tokens of the context, T tokens to predict, D their width.
 """
 
 import math
+from functools import partial
 from typing import Any, Literal, Self
 
 import torch
@@ -62,10 +63,7 @@ class TransformerPredictor(Predictor):
 
         super().__init__()
         width = settings.width
-
-        def norm(width: int, **more: Any) -> nn.LayerNorm:
-            return nn.LayerNorm(width, eps=1e-6, **more)
-
+        norm: Any = partial(nn.LayerNorm, eps=1e-6)
         self.first, self.norm, self.last = nn.Linear(dim, width), norm(width), nn.Linear(width, dim)
         self.blocks = nn.ModuleList(
             Block(width, settings.heads, qkv_bias=True, norm_layer=norm) for _ in range(settings.depth)
