@@ -48,7 +48,7 @@ def print_table(
         return
     rows = [shown.cells(line) for line in lines]
     head = [title for title in rows[0] if title in shown.ALWAYS or any(row[title] != "-" for row in rows)]
-    console().print(table(head, [tuple(row[title] for title in head) for row in rows]))
+    console().print(table(tuple(head), [tuple(row[title] for title in head) for row in rows]))
     sentences = [shown.LEGEND, *tables.about_solved(lines), *notes, *shown.processors(lines)]
     if picture is not None:
         sentences.append(f"Open {picture} to see the accuracy during the training.")

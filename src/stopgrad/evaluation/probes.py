@@ -201,7 +201,8 @@ def figures_from(
     probed: Probed | None, fitted: Mapping[str, ProbeResult], dataset: Dataset
 ) -> dict[str, float | None]:
     """Return the accuracies of one encoder, from its `fit_probes`."""
-    figures: dict[str, float | None] = {**dict.fromkeys(ACCURACIES), "knn": probed and probed.knn}
+    figures: dict[str, float | None] = dict.fromkeys(ACCURACIES)
+    figures["knn"] = None if probed is None else probed.knn
     figures |= {name: own.accuracy for name, own in fitted.items()}
     uneven = is_uneven(dataset)
     if uneven and probed is not None and dataset.test.labels is not None:

@@ -62,11 +62,11 @@ class Asked(NamedTuple):
             tuple(dict.fromkeys(_amount(one) for text in given for one in str(text).split(","))), folds
         )
 
-    def folds_on(self, tested: int, read: Mapping[str, Any] | None) -> int:
+    def folds_on(self, tested: int | None, read: Mapping[str, Any] | None) -> int:
         """Return the number of folds for so many test images, and the `Partition.to_dict` of their set."""
         if self.folds is not None:
             return self.folds
-        return FOLDS if read and "test" not in read["given"] and tested < SMALL else 0
+        return FOLDS if read and "test" not in read["given"] and (tested or SMALL) < SMALL else 0
 
 
 def _amount(text: str) -> str:
@@ -171,9 +171,8 @@ class Review:
         places[torch.cat([kept, further])] = torch.arange(len(drawn))
         draws = {amount: [places[rows] for rows in own] for amount, own in draws.items()}
         review = cls(dataset, settings, whole.probe.take(further), draws, None)
-        if not (
-            count := asked.folds_on(len(dataset.test), dataset.partition and dataset.partition.to_dict())
-        ):
+        read = None if dataset.partition is None else dataset.partition.to_dict()
+        if not (count := asked.folds_on(len(dataset.test), read)):
             return review
         fold_of = folds(*review._of_all(), count)
         return replace(review, fold_of=fold_of if fold_of.max() > 0 else None)

@@ -318,8 +318,8 @@ def _of_runs(
             check_size(source.name, len(seen), encoder.width)
             quality = view_quality(encoder, embedder, seen, preset(VIEWS, embedder.size))
             labelled = seen_images(loaded, source, partition, seen)
-            about = seen.groups, int(labelled.sum()), is_solved(loaded.folder, loaded.step)
-            found.append(Compared(path, quality, _verdict(path, loaded), *about))
+            known = seen.groups, int(labelled.sum()), is_solved(loaded.folder, loaded.step)
+            found.append(Compared(path, quality, _verdict(path, loaded), *known))
             comparing.advance()
     about = {"data": str(folder_of(source) or source.name), "count": len(seen), "views": VIEWS}
     return found, about | {"skipped": list(map(asdict, dict.fromkeys(skipped)))}

@@ -32,7 +32,8 @@ def run_trial(trial: Trial) -> Result:
     If the trial has a folder, its function gets that as ``folder``, and any own encoder as ``module``.
     """
     given, encoder = trial.arguments, announce(trial.code)
-    module = encoder and encoder.built((given.get("settings") or given.get("changes") or given)["seed"])
+    settings = given.get("settings") or given.get("changes") or given
+    module = None if encoder is None else encoder.built(settings["seed"])
     with nullcontext() if trial.folder is None else _kept_run(trial.folder):
         if trial.function is None:
             return train(given, trial.folder, trial.linear, module)

@@ -119,7 +119,7 @@ class Grid:
         if count > MOST_TRIALS:
             raise UsageError(f"the sweep has {count:,} trials, and at most {MOST_TRIALS:,} are allowed")
         imported = {name: with_own_code({"method": method}) for name, method in methods.items()}
-        module = encoder and encoder.built(1)
+        module = None if encoder is None else encoder.built(1)
         if module is not None:  # no recipe replaces its first layer, or expects it to take several sizes
             own = {"name": module_name(module), "first_layer": "random", "stem": "auto"}
             changes = merge({"encoder": own, "view_scale": 1.0}, changes)
