@@ -52,6 +52,7 @@ def test_a_few_objects_may_lack_a_row():
         ("file,object,size", "{f},{n},1", KEYS[:12], "no row for 12 objects"),
         ("file,object,size", "{f},{n},1", KEYS + KEYS[:1], "lines 2 and 26"),
         ("file,object,size\nf0,1,big", "{f},{n},1", KEYS[1:], "line 2: 'big' under 'size'"),
+        ("file,object,size\nf0,1,2", "{f},{n},({n})", KEYS[1:], "line 3: .*is no number"),
         ("file;object;size", "{f};{n};{n},500", KEYS, "ambiguous"),
         ("file,size", "{f},1", KEYS, "no column 'object'"),
         ("file,object,size", "other,{n},1", KEYS, "no column names these images"),

@@ -191,7 +191,8 @@ def _numbers(cells: Sequence[str], lines: Sequence[int], title: str) -> list[flo
         wrong = {cell for cell in distinct if not is_number(cell)}
         if distinct and not wrong:
             raise UsageError(f"'{some([title])}' mixes points and commas; write numbers like 1234.5")
-        if 2 * sum(cell in wrong for cell in cells) < sum(cell in distinct for cell in cells):
+        are_few = 2 * sum(cell in wrong for cell in cells) < sum(cell in distinct for cell in cells)
+        if are_few or (wrong < distinct and not re.search(r"[^\W\d]", "".join(wrong))):  # such as (1.5)
             line, cell = next(pair for pair in zip(lines, cells, strict=True) if pair[1] in wrong)
             raise UsageError(f"line {line}: '{some([cell])}' under '{some([title])}' is no number")
     return [values.get(cell, np.nan) for cell in cells]
