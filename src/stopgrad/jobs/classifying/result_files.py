@@ -118,8 +118,8 @@ class ResultFiles:
         self._upload()
         renamed = self.swap.commit(last)
         for place in self.written:
-            folder, name = self._around(place)
-            real = resolved(folder.place) / name if folder else resolved(place.parent) / place.name
+            around, name = self._around(place)
+            real = resolved(around.place) / name if around else resolved(place.parent) / place.name
             if isinstance(real, Path) and real in renamed:
                 self.kept[place] = str(place.with_name(renamed[real].name))
         for folder in self._folders:
@@ -206,7 +206,7 @@ def result_files(outputs: Collection[Path] = (), locks: Collection[Path] = ()) -
     """
     with ExitStack() as stack:
         for lock in sorted(
-            {*locks, *(one.with_name(f".{one.name}.writing") for one in outputs)}, key=resolved
+            {*locks, *(one.with_name(f".{one.name}.writing") for one in outputs)}, key=os.path.realpath
         ):
             stack.enter_context(file_lock(lock))
         for output in outputs:
