@@ -139,7 +139,7 @@ def test_what_the_user_saves_while_the_results_are_written_is_kept(old, monkeypa
 
 
 def test_class_folders_hold_each_object_once_after_a_new_segmentation(old):
-    write_study(2, "masks2", radius=9)
+    write_study(2, "masks2", radius=9, shift=1)
     notes = " ".join(classify(objects="masks2").notes)
     crops = [name for name in files_in("out/sorted") if name.endswith(".png")]
     assert (len(crops), all("_w19_" in name for name in crops), "last copies" in notes) == (24, True, False)

@@ -3,8 +3,10 @@
 import json
 from pathlib import Path
 
+import numpy as np
 import pandas as pd
 import pytest
+from PIL import Image
 
 import stopgrad as sg
 
@@ -77,3 +79,14 @@ def test_the_results_are_recognised_and_replaced(then):
     result = sg.classify("run", "classes.csv", **RESULTS, quiet=True)
     assert visible() == {name.replace("sorted/red/", "sorted/ruby/") for name in before} != before
     assert not [note for note in result.notes if "something else" in note or "last copies" in note]
+
+
+def test_the_sorted_objects_of_earlier_masks_are_replaced(written_by, monkeypatch):
+    written_by("e5d77845-study", "cells")
+    monkeypatch.chdir("cells")
+    for file in visible("classes-sorted/*/*"):
+        Path(file).touch()  # they are newer than their scenes, as they were
+    for file in Path("masks").iterdir():
+        Image.fromarray(np.roll(Image.open(file), 1, axis=1)).save(file)
+    sg.classify("run", objects="masks", folders="classes-sorted", quiet=True)
+    assert [name.endswith("_h8_a64.png") for name in visible("classes-sorted/*/*")] == [True] * 180
