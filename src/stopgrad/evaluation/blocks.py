@@ -11,7 +11,7 @@ import torch
 from torch import Tensor, nn
 
 from stopgrad._utils import progress
-from stopgrad.data.augment import Affine, HorizontalFlip, QuarterTurns, RandomResizedCrop
+from stopgrad.data.augment import Affine, AnyOp, HorizontalFlip, QuarterTurns, RandomResizedCrop
 from stopgrad.data.decoding.decode import UnreadableImage
 from stopgrad.data.files.caches.file_checks import Ints
 from stopgrad.data.objects.blocks import blocks_of, grouped, objects_of, read_block
@@ -100,8 +100,8 @@ def of_objects(
 def _viewed(pixels: Tensor, masks: Tensor, view: View) -> tuple[Tensor, Tensor]:
     """Return a random view of a block. It is neither cropped nor warped, since objects would leave it."""
     views, seed, number = view
-    ops = [op for op in views.first if not isinstance(op, RandomResizedCrop | Affine)]
-    turns = [op for op in ops if isinstance(op, QuarterTurns | HorizontalFlip)]
+    ops: list[AnyOp] = [op for op in views.first if not isinstance(op, RandomResizedCrop | Affine)]
+    turns: list[AnyOp] = [op for op in ops if isinstance(op, QuarterTurns | HorizontalFlip)]
     if are_cutouts := masks.ndim == 4:  # each has its own view, and room to grow
         zooms = [op for op in views.first if isinstance(op, Affine) and op.zoom != Affine().zoom]
         ops, turns, pixels = [*zooms, *ops], [*zooms, *turns], (255 * pixels).round().byte()

@@ -76,7 +76,7 @@ def read_cutouts(part: FilePart, images: Ints, usual: int, size: int) -> tuple[T
     corners = boxes[:, :2] - (sides[:, None] - extents) // 2
     origin = corners.min(0)
     length = int((corners + sides[:, None] - origin).max())
-    pixels = read_square(part, rows, *origin.tolist(), length).numpy()
+    pixels = read_square(part, rows, int(origin[0]), int(origin[1]), length).numpy()
     covered = _covered(objects, scene, origin, length, unit)
     windows = torch.empty(len(rows), len(pixels), size, size)
     own, taken = np.empty((2, len(rows), size, size), bool)

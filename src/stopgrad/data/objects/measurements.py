@@ -167,7 +167,8 @@ def _owners(
         return f"object {some([objects.own_ids[row]])} of {objects.files.name(objects.scene[row])}"
 
     for row in missing:
-        if (at := strangers.get(int(objects.scene[row]))) is not None:
+        if (scene := int(objects.scene[row])) in strangers:
+            at = strangers[scene]
             raise UsageError(
                 f"line {lines[at]}: there is no object '{some([numbers[at]])}', and {name(row)} has no row; "
                 "the table seems to number the objects in another way, or to be of another segmentation"

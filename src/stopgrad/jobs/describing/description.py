@@ -76,7 +76,7 @@ class Description:
         if lacking := [name for name in self.columns if name not in table.names]:
             raise UsageError(f"--measurements: the classifier also needs the columns {some(lacking)}")
         medians, deviations = np.array(list(self.columns.values())).T
-        values = table.values[np.ix_(rows, list(map(table.names.index, self.columns)))]
+        values = table.values[np.ix_(rows, np.array([table.names.index(name) for name in self.columns]))]
         # a few extreme values would otherwise outweigh all else
         scaled = np.arcsinh(np.nan_to_num((values - medians) / deviations, nan=0))
         return torch.from_numpy(self.weight * scaled).float()

@@ -68,7 +68,7 @@ class Labelling:
         self.questions: Questions | None = None
         if isinstance(encoder, ImageSource):
             describer = Describer.of(encoder)
-            self.questions = describer and Questions(describer, record.read())
+            self.questions = None if describer is None else Questions(describer, record.read())
             self.supply = Supply.of(encoder, self.questions)
         else:
             inputs.wishes.check(objects_of(record.images.part))
