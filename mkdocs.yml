@@ -121,6 +121,7 @@ nav:
       - Adapting and training:
           - reference/adapt.md
           - reference/methods.md
+          - reference/views.md
           - reference/own_code.md
           - reference/recipes.md
           - reference/migrating.md

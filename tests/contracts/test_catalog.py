@@ -205,9 +205,6 @@ def test_every_weight_learns_or_follows(name):
     before = {key: weight.clone() for key, weight in learner.named_parameters()}
     take_step(learner, own)
     for key, weight in learner.named_parameters():
-        if name == "ijepa" and key.endswith("pos_embed"):  # sines and cosines
-            assert torch.equal(weight, before[key])
-            continue
         stands = taught and key.startswith("target.")
         assert torch.equal(weight, before[key]) == stands, f"{key} stood still, or did not"
         follows = key.startswith("target.") or (key.startswith("predictor.") and not weight.requires_grad)

@@ -45,7 +45,7 @@ def built(method, module=None, **changes):
     [
         ("dino", {"view_roles": {"small": {"count": 4, "size": 0.5}}}, [(10, 16), (20, 4)], [(10, 16)]),
         ("mean-shift", {}, [(5, 16)], [(5, 16)]),
-        ("ijepa", {}, [(5, 5)], [(5, 16)]),
+        ("ijepa", {"view_roles": {"masked": {"mask": {"count": 4, "area": 0.175}}}}, [(5, 5)], [(5, 16)]),
     ],
 )
 def test_each_network_runs_only_on_its_own_views_and_the_cost_says_so(method, changes, online, target):

@@ -56,6 +56,7 @@ def trained(brief, in_one_thread):
         pytest.param({"method": "byol", "target": {"schedule": "cosine"}, "accumulate": 2}, id="parts"),
         pytest.param({"optimizer": {"name": "muon", "lr": 0.01, "clip": 0.1}}, id="muon"),
         pytest.param({"view_count": 3, "view_passes": "joint"}, id="joint"),
+        pytest.param({"method": "dino", "distance": {"teacher_temperature": 0.07}}, id="temperature"),
     ],
 )
 def test_replayed_steps_are_the_plain_ones(changes, trained):

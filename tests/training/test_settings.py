@@ -42,7 +42,9 @@ def test_sentence_is_the_catalogues_up_to_the_recipe(method):
     assert settings.distance.kind == entry.distance.kind
     assert settings.full_method.target.kind == entry.target.kind
     assert settings.full_method.predictor.kind == entry.predictor.kind
-    assert settings.projector.final_bn == CATALOG[method].projector.final_bn
+    assert settings.projector.final_bn == (
+        "plain" if method == "dino" else CATALOG[method].projector.final_bn
+    )
 
 
 def test_every_recipe_serves_every_method(monkeypatch):

@@ -63,16 +63,19 @@ DIGITS: dict[str, Any] = {
     "methods": {
         "wmse": {"projector": {"out": 16}},  # whitening needs more images in a batch than dimensions
         "dino": {
-            "view_roles": {
-                "small": {"count": 2, "size": 1.0, "area": (0.3, 0.6)}
-            },  # convnet-s takes one size
-            "projector": {"prototypes": 256},
-            "optimizer": {"name": "adamw", "lr": 2e-3, "weight_decay": 0.04},
+            # convnet-s takes one size, and a small crop rarely shows the digit
+            "view_roles": {"large": {"area": None}, "small": {"count": 1, "size": 1.0, "area": (0.6, 0.9)}},
+            "projector": {"prototypes": 256, "final_bn": "plain"},
+            "target": {"ema": {"tau": 0.9}},
+            "distance": {"teacher_temperature": 0.04},
+            "optimizer": {"name": "muon", "lr": 0.01},
         },
         "ijepa": {
-            "encoder": {"name": small_vit(4, 64, 2), "positions": "sincos"},
+            # with fixed positions, the tokens of these mostly black images keep nothing else
+            "encoder": {"name": small_vit(4, 64, 2)},
+            "view_roles": {"masked": {"area": None, "mask": {"count": 1, "area": 0.3}}},
             "predictor": {"transformer": {"width": 32, "depth": 1, "heads": 2}},
-            "optimizer": {"name": "adamw", "lr": 2e-3, "weight_decay": 0.04},
+            "optimizer": {"name": "muon", "lr": 0.01},
         },
         "mean-shift": {"distance": {"queue": 1024}, "optimizer": {"lr": 0.1}},
     },
@@ -216,6 +219,9 @@ FOR_WEIGHTS = merge(_OWN_IMAGES, {
         # their heads begin at random, and must learn long before the encoder moves far
         "dino": {
             "view_roles": {"small": {"count": 2, "size": 0.6, "area": (0.15, 0.4)}},
+            # on new images the vectors share a large mean, behind which a new head would see no differences
+            "projector": {"final_bn": "plain"},
+            "distance": {"teacher_temperature": 0.04},
             "optimizer": {"projector_lr_scale": 30, "decay_all": False},
             "batch_size": 32,
         },
