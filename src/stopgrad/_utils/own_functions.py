@@ -94,7 +94,7 @@ def _functions_in(text: str) -> dict[str, list[tuple[str, str]]]:
     nodes = [node for node in ast.walk(tree) if isinstance(node, ast.FunctionDef)]
     for node in nodes:
         node.body = node.body[ast.get_docstring(node) is not None :] or [ast.Pass()]
-    places = {(node.name, min(one.lineno for one in (node, *node.decorator_list))): node for node in nodes}
+    places = {(node.name, (node.decorator_list or [node])[0].lineno): node for node in nodes}
     found: dict[str, list[tuple[str, str]]] = {}
     for code in codes:
         if written := places.get((code.co_name, code.co_firstlineno)):

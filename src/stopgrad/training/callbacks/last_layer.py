@@ -15,9 +15,10 @@ class SolveLastLayer(Callback):
     session: Session
 
     def on_epoch_end(self, trainer: Trainer) -> None:
-        if trainer.global_step < trainer.total or trainer.settings.encoder.last_layer != "solved":
+        if trainer.global_step < trainer.total:
             return
-        if trainer.folder is not None and trainer.fabric.is_global_zero:
+        is_replaced = trainer.settings.encoder.last_layer == "solved"  # a fine-tuning solves in any case
+        if is_replaced and trainer.folder is not None and trainer.fabric.is_global_zero:
             trainer.folder.trained_layer.parent.mkdir(exist_ok=True)
             keep_trained_layer(trainer.learner.encoder, trainer.folder)
         if trainer.monitor.verdict().verdict not in COLLAPSES:
