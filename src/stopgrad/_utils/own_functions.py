@@ -94,7 +94,7 @@ def _functions_in(text: str) -> dict[str, list[tuple[str, str]]]:
     nodes = [node for node in ast.walk(tree) if isinstance(node, ast.FunctionDef)]
     for node in nodes:
         node.body = node.body[ast.get_docstring(node) is not None :] or [ast.Pass()]
-    places = {(node.name, (node.decorator_list or [node])[0].lineno): node for node in nodes}
+    places = {(one.name, min([one.lineno, *(at.lineno for at in one.decorator_list)])): one for one in nodes}
     found: dict[str, list[tuple[str, str]]] = {}
     for code in codes:
         if written := places.get((code.co_name, code.co_firstlineno)):

@@ -530,7 +530,7 @@ def _of_targets(
     for name, x in given.items():
         if x is not None and (not isinstance(x, Tensor) or x.ndim != 2 + (name == "tokens")):
             raise ValueError(f"monitor.step: {name} is a tensor with {2 + (name == 'tokens')} axes")
-    found = {}
+    found: dict[str, float] = {}
     for x, measure in ((probabilities, of_probabilities), (neighbours, of_neighbours)):
         if x is not None and len(rows := _rows(x)) >= FEWEST_CHOICES:
             found |= measure(rows)

@@ -28,7 +28,7 @@ def template_of(model: object) -> nn.Module | None:
 def copy_of(module: nn.Module) -> nn.Module:
     """Return a deep copy of a module. Torch makes none of the buffers of a lazy layer."""
     lazy = [buffer for buffer in module.buffers() if is_lazy(buffer)]
-    return copy.deepcopy(module, {id(one): UninitializedBuffer(dtype=one.dtype) for one in lazy})
+    return copy.deepcopy(module, {id(one): UninitializedBuffer().to(one.dtype) for one in lazy})
 
 
 def frozen_parts(module: nn.Module) -> tuple[str, ...]:
