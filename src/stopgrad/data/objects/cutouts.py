@@ -26,8 +26,9 @@ REACH = 0.5
 """The width of the rim, as a share of the usual object's side."""
 CORE = 0.5
 """The core lies deeper inside an object than this share of the deepest place."""
-BETWEEN_POINTS, LARGEST_POINT = 0.6, 64
-"""A point stands for a disc. Its diameter is this share of the usual distance, up to so many pixels."""
+BETWEEN_POINTS, LARGEST_POINT = 0.5, 64
+"""A point stands for a disc. Its diameter is this share of the usual distance, up to so many pixels. Its rim
+then ends halfway to the next point."""
 
 Bools = NDArray[np.bool_]
 
