@@ -172,6 +172,7 @@ nav:
           - papers/zhang2022.md
           - results/photographs.md
           - results/features.md
+          - results/later_methods.md
       - The ledger:
           - results/ledger.md
           - results/ledger/tian2021.md
