@@ -89,7 +89,7 @@ def from_fit(
             columns["confidence"][row] = min(
                 columns["confidence"][row], round(1 - columns["confidence"][row], 4)
             )
-    for row in np.flatnonzero(labels.known):
+    for row in np.flatnonzero(labels.known).tolist():
         columns["class"][row] = columns["label"][row] = labels.classes[labels.index[row]]
         columns["confidence"][row] = round(1 - float(fit.against[row]), 4)
         columns["doubt"][row] = round(float(fit.doubt[row]), 4)

@@ -188,7 +188,7 @@ class FolderShares:
     def _nesting(self, samples: _Division, wholes: _Division) -> Nesting:
         within = np.zeros(len(samples.names), np.int64)
         within[samples.samples] = wholes.samples
-        return Nesting(within, np.bincount(samples.samples, self._is_counted))
+        return Nesting(within, np.bincount(samples.samples, self._is_counted).astype(float))
 
 
 def _count(parts: Parts) -> int:
