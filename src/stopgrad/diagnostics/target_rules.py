@@ -1,6 +1,6 @@
 """The doctor's checks of what a target teaches: prototypes, tokens and neighbours.
 
-The thresholds were chosen on one half of the runs of `benchmarks/diagnosis/targets.py`.
+The thresholds were chosen on CIFAR-10 and digits. docs/measurements/diagnosis.md has their test.
 """
 
 import math
