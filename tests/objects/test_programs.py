@@ -386,6 +386,23 @@ def test_label_studio_puts_a_hash_before_each_name():
     assert boxes("yolo") == BOXES
 
 
+@pytest.mark.parametrize("rules", [{}, {"position_rules": 1}])
+def test_such_a_beginning_may_be_part_of_the_images_name(rules):
+    names = ["0a1b2c3d-f0", "20240131-f0", "f0", "results_f0"]
+    for number, name in enumerate(names, 1):
+        save(f"fields/{name}.png", field("f0"))
+        save(f"masks/{name}_cp_masks.png", mask([number]))
+    paired = [row[:2] for row in positions(found("masks", **rules))]
+    assert paired == [(f"{name}.png", number) for number, name in enumerate(names, 1)]
+
+
+def test_the_mask_of_another_day_goes_to_no_namesake():
+    save("fields/f0.png", field("f0"))
+    save("masks/20240131-f0.png", mask())
+    with pytest.raises(UsageError, match="found no objects"):
+        found("masks")
+
+
 def test_cvats_own_shapes():
     """As dump_as_cvat_annotation writes them. A mask has only its box."""
     shapes = """

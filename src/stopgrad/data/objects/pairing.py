@@ -159,14 +159,18 @@ def _paired(
             for one in (name, stem, stem.removesuffix(".ome")):
                 by_name[one].add(scene)
             by_start[re.sub(r"[-_. ][^\W\d_]+$", "", stem)].add(scene)
-    claims = defaultdict[int, list[tuple[tuple[int, int], Path]]](list)
-    folders = _Folders(place, found, [files.open(scene) for scene in scenes])
-    for file in found:
-        stem = _plain(_stem_of(file))
-        stem = stem if stem in by_name else re.sub(r"^(roiset|results)[-_ ]+", "", as_before_upload(stem))
+
+    def ways_for(stem: str) -> list[set[int] | None]:
         bare = _ENDING.sub("", stem)
         shorter = [by_name.get(stem[: end.start()]) for end in _WORDS.finditer(stem)]
-        ways = [by_name.get(stem) or by_name.get(bare), by_start.get(bare), *reversed(shorter)]
+        return [by_name.get(stem) or by_name.get(bare), by_start.get(bare), *reversed(shorter)]
+
+    claims = defaultdict[int, list[tuple[tuple[bool, int, int], Path]]](list)
+    folders = _Folders(place, found, [files.open(scene) for scene in scenes])
+    for file in found:
+        ways = ways_for(stem := _plain(_stem_of(file)))
+        if not (is_whole := any(ways)) and not is_first:  # a program may have put something before the name
+            ways = ways_for(re.sub(r"^(roiset|results)[-_ ]+", "", as_before_upload(stem)))
         if (way := next((number for number, own in enumerate(ways) if own), None)) is None:
             continue
         own = [at for at in ways[way] or () if is_first or not folders.contradict(file, files.open(at))]
@@ -177,7 +181,7 @@ def _paired(
                 f"{file}: may belong to {files.name(ranked[-2][1])} or to {files.name(ranked[-1][1])}; give "
                 "it the name and the subfolders of its image"
             )
-        claims[ranked[-1][1]].append(((-min(way, 2), ranked[-1][0]), file))
+        claims[ranked[-1][1]].append(((is_whole, -min(way, 2), ranked[-1][0]), file))
     paired = dict[Path, int]()
     for scene, rivals in sorted(claims.items()):
         best = [file for rank, file in rivals if rank == max(rivals)[0]]

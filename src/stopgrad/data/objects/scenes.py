@@ -28,7 +28,8 @@ from stopgrad.errors import UsageError
 UNCHECKED = "if the objects are right as they are, add --set data.check_objects=false"
 _SIDEWAYS = (5, 6, 7, 8)
 _WITH_EXIF = (".jpg", ".jpeg", ".jpe", ".jfif", ".png", ".webp", ".avif")
-_UPLOADED = re.compile(r"[0-9a-f]{8}(?:-|__)(.+)")
+_UPLOADED = re.compile(r"(?!20\d\d[01]\d[0-3]\d)[0-9a-f]{8}(?:-|__)(.+)")
+"""A name after a hash. A date such as 20240131 is none."""
 _T = TypeVar("_T")
 
 
