@@ -11,6 +11,7 @@ import stopgrad as sg
 from stopgrad.data.files import swap
 from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying import _outputs
+from stopgrad.jobs.classifying.class_folders import LIST
 from stopgrad.jobs.classifying.result_files import result_files
 
 from ..objects.fields import CENTRES, found, kind_at, write_rows, write_study
@@ -104,6 +105,24 @@ def test_the_repeated_command_leaves_no_trace_of_a_kill(old, monkeypatch, step):
     classify()
     assert (files_in("out", hidden=True).keys(), stages("out")) == (new.keys(), [])
     assert not list(Path("run").rglob("*.tmp.*"))
+
+
+def test_class_folders_are_still_known_after_a_kill_that_has_taken_their_list_away(old, monkeypatch):
+    rename = swap._rename
+
+    def renaming(source, target):
+        rename(source, target)
+        if source.name == LIST:
+            shutil.copytree("out", "killed")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(swap, "_rename", renaming)
+        classify()
+    new = files_in("out")
+    shutil.rmtree("out")
+    os.rename("killed", "out")
+    classify()
+    assert (files_in("out"), stages("out")) == (new, [])
 
 
 @pytest.mark.parametrize("step", ["write_page", "_rename"])

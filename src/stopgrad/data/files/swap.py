@@ -104,6 +104,11 @@ def finish(place: Path) -> None:
         _clear(one)
 
 
+def is_unfinished(place: Path) -> bool:
+    """Return whether a swap of a place has begun and not ended. The place may then be empty."""
+    return _stage(_real(place)).is_dir()
+
+
 def finish_all(folder: Path) -> None:
     """Do `finish` for all places in a folder."""
     for stage in list(folder.glob(f".?*{STAGE}")):

@@ -31,7 +31,7 @@ from stopgrad._utils.progress import phase
 from stopgrad.data.decoding.decode import SUFFIXES, suffix_of
 from stopgrad.data.decoding.formats.raster import Raster, library
 from stopgrad.data.files.storage import check_writable, file_digest, in_bucket, open_file, relative, resolved
-from stopgrad.data.files.swap import STAGE, Ours, Swap, finish_all, version
+from stopgrad.data.files.swap import STAGE, Ours, Swap, finish_all, is_unfinished, version
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.finding.folder_files import NO_INPUT, SYSTEM
 from stopgrad.data.objects.store import Objects
@@ -110,7 +110,7 @@ class ClassFolders:
 
     def was_written(self) -> bool:
         """Whether images have been sorted into the place before."""
-        return (self.place / LIST).is_file()
+        return (self.place / LIST).is_file() or is_unfinished(self.place / LIST)
 
     def is_free(self) -> bool:
         """Whether the place is new, empty, or has been sorted into before."""
