@@ -85,6 +85,17 @@ def test_a_vector_is_the_same_whichever_objects_are_asked_for(study):
     torch.testing.assert_close(alone, vectors_of(study, images, masks)[14], atol=1e-3, rtol=1e-3)
 
 
+def test_a_range_for_each_image_does_not_come_from_the_objects_that_are_read_together():
+    values = np.random.default_rng(0).integers(700, 1000, mask().shape, np.uint16)
+    values[:, 60:] *= 9
+    save("fields/f0.png", values)
+    save("masks/f0.png", mask())
+    part = found("masks", range="image").images
+    alone, together = (read_cutouts(part, np.arange(count), 17, 48)[0][0] for count in (1, 12))
+    assert alone.std() > 0.05
+    torch.testing.assert_close(alone, together)
+
+
 def test_distances_are_nearly_exact():
     marked = np.random.default_rng(0).random((5, 30, 30)) < 0.01
     marked[:, 0, -1] = True

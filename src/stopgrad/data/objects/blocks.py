@@ -118,6 +118,15 @@ def read_square(part: FilePart, rows: Ints, x: int, y: int, side: int) -> Tensor
         return torch.from_numpy(read_image(square, part.reading, on_loss=note if part.losses else None))
 
 
+def has_own_range(part: FilePart, row: int) -> bool:
+    """Return whether `read_square` scales each square in the scene of an object by its own values."""
+    objects = objects_of(part)
+    assert objects is not None
+    with denied_as_unreadable(objects):
+        form = objects.square(int(objects.scene[row]), 0, 0, 1).form
+    return bool(form.type) and part.reading.spans_of(form.dtype) is None
+
+
 def _mask(objects: Objects, left: int, top: int, side: int, row: int) -> NDArray[np.uint8]:
     """Return how much of each cell of a block an object covers, from 0 to 255. A point is a small square."""
     x, y, width, height, area = objects.places[row].tolist()

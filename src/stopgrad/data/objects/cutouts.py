@@ -18,7 +18,7 @@ from torch import Tensor
 from torch.nn.functional import interpolate
 
 from stopgrad.data.files.caches.file_checks import Ints
-from stopgrad.data.objects.blocks import objects_of, read_square
+from stopgrad.data.objects.blocks import has_own_range, objects_of, read_square
 from stopgrad.data.objects.store import Objects
 from stopgrad.data.parts import FilePart
 
@@ -77,15 +77,14 @@ def read_cutouts(part: FilePart, images: Ints, usual: int, size: int) -> tuple[T
     corners = boxes[:, :2] - (sides[:, None] - extents) // 2
     origin = corners.min(0)
     length = int((corners + sides[:, None] - origin).max())
-    pixels = read_square(part, rows, int(origin[0]), int(origin[1]), length).numpy()
+    pixels = _windows(part, rows, corners, sides)
     covered = _covered(objects, scene, origin, length, unit)
-    windows = torch.empty(len(rows), len(pixels), size, size)
+    windows = torch.empty(len(rows), len(pixels[0]), size, size)
     own, taken = np.empty((2, len(rows), size, size), bool)
     resized = partial(interpolate, size=size, mode="bilinear", antialias=True)
     for side in np.unique(sides).tolist():
         places = np.flatnonzero(sides == side)
-        cut = np.stack([pixels[:, y : y + side, x : x + side] for x, y in corners[places] - origin])
-        windows[places] = resized(torch.from_numpy(cut).float())
+        windows[places] = resized(torch.from_numpy(np.stack([pixels[at] for at in places])).float())
         nearest = (np.arange(size) * 2 + 1) * side // (2 * size)
         for at in places.tolist():
             inside, (x, y) = np.zeros((side, side), bool), corners[at] - origin
@@ -96,6 +95,16 @@ def read_cutouts(part: FilePart, images: Ints, usual: int, size: int) -> tuple[T
     steps = (sides / size / unit).astype(np.float32)[:, None, None]
     regions = _regions(own, taken & ~own, REACH / steps) * steps[:, None] ** 2
     return windows.div_(255), torch.from_numpy(regions)
+
+
+def _windows(part: FilePart, rows: Ints, corners: Ints, sides: Ints) -> list[NDArray[np.uint8]]:
+    """Return the pixels (C, side, side) of some squares. They are read at once, if that changes none."""
+    origin, squares = corners.min(0), np.column_stack([corners, sides]).tolist()
+    if has_own_range(part, int(rows[0])):  # a common range would depend on which objects are asked for
+        return [read_square(part, rows[[at]], *one).numpy() for at, one in enumerate(squares)]
+    left, top = origin.tolist()
+    pixels = read_square(part, rows, left, top, int((corners + sides[:, None] - origin).max())).numpy()
+    return [pixels[:, y - top :, x - left :][:, :side, :side] for x, y, side in squares]
 
 
 def _regions(own: Bools, others: Bools, reach: NDArray[np.float32]) -> Bools:
