@@ -7,8 +7,9 @@ import pytest
 
 from stopgrad.data.objects.measurements import read_measurements
 from stopgrad.errors import UsageError
+from stopgrad.jobs.describing.description import scales_of
 
-from .fields import CENTRES, found, write_study
+from .fields import CENTRES, found, write_rows, write_study
 
 KEYS = [(f"f{field}", number) for field in range(2) for number in range(1, 13)]
 
@@ -36,6 +37,18 @@ def test_rows_find_their_objects_in_any_order_and_only_measurements_count(head, 
     table = read(head, line, [*KEYS[::-1], ("f9", 1)])
     assert table.names == ["size"]
     assert table.values[:, 0].tolist() == [number + 0.5 for _, number in KEYS]
+
+
+def test_no_classifier_learns_from_what_only_tells_the_image_or_the_position():
+    write_study(2)
+    rows = [
+        (file, number, number % 5, x - 8, 0.65 * y, 40 + int(file[1]))
+        for (file, number), (x, y) in zip(KEYS, CENTRES * 2, strict=True)
+    ]
+    write_rows("own.csv", [("file", "object", "size", "xmin", "cy", "patient"), *rows])
+    table = read_measurements(Path("own.csv"), found("masks").images.store)
+    assert list(scales_of(table, 1)[0]) == ["size"]
+    assert "xmin, cy, patient" in table.notes[0]
 
 
 def test_a_few_objects_may_lack_a_row():

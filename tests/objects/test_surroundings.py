@@ -211,6 +211,12 @@ def test_a_class_that_only_the_users_table_holds(run):
         sg.classify(run, **later)
     sg.classify(run, "later.csv", **later, measurements="later/own.csv")
     assert share_right("later.csv", marks) > 0.95
+    # the same numbers in other rows have the same medians and spreads, and must still be learned anew
+    rows = [list(row.values()) for row in read_rows("elsewhere/own.csv")]
+    shifted = [(*row[:2], *other[2:]) for row, other in zip(rows, rows[1:] + rows[:1], strict=True)]
+    write_rows("elsewhere/own.csv", [("file", "object", *"abcd"), *shifted])
+    sg.classify(run, "later.csv", **later)
+    assert share_right("later.csv", marks) < 0.8
     np.save("elsewhere/masks/gland0.npy", np.arange(1, 37).reshape(6, 6).T.repeat(SIDE, 0).repeat(SIDE, 1))
     Path("elsewhere/masks/gland0.png").unlink()
     with pytest.raises(UsageError, match="have changed since they were measured"):

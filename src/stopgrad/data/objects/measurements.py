@@ -3,6 +3,7 @@
 Shapes: N objects, M measurements.
 """
 
+import hashlib
 import re
 from collections.abc import Iterator, Sequence
 from itertools import chain, islice
@@ -26,6 +27,8 @@ from stopgrad.errors import UsageError
 
 MOST_MISSING = 0.1
 """Largest share of the objects that may lack a row."""
+_FEWEST, _SAMPLED, _ALIKE = 10, 1000, 0.99
+"""To tell that a column is a position: the least and the most objects, and the least correlation."""
 _IDS = (*OBJECT_IDS, "label", "id")
 _PLACES = {
     "x",
@@ -53,11 +56,20 @@ _NO_VALUE = EMPTY | {"inf", "-inf", "infinity", "-infinity", "none", "#div/0!"}
 
 
 class Measurements(NamedTuple):
-    """The ``values`` (N, M) under some headings, NaN where one is missing, and ``notes`` on the table."""
+    """The ``values`` (N, M) under some headings, NaN where one is missing, and ``notes`` on the table.
+
+    The values of the columns ``of_places`` only tell where an object is. No classifier learns from these.
+    """
 
     names: list[str]
     values: NDArray[np.float32]
     notes: list[str]
+    of_places: list[str]
+
+    @property
+    def digest(self) -> str:
+        """A hash that changes with any heading or value."""
+        return hashlib.sha256(ascii(self.names).encode() + self.values.tobytes()).hexdigest()
 
 
 def read_measurements(file: Path, objects: Objects) -> Measurements:
@@ -106,7 +118,11 @@ def _read(rows: Iterator[Row], objects: Objects) -> Measurements:
         raise UsageError(f"no column holds measurements; columns: {some(header, 12)}")
     if left_out:
         notes.append(f"not taken for measurements: {some(left_out, 8)}")
-    return Measurements(list(found), np.stack(list(found.values()), 1), notes)
+    if of_places := [title for title, values in found.items() if _tells_the_place(values, objects)]:
+        notes.append(
+            f"not learned from, since they only tell the image or the position: {some(of_places, 8)}"
+        )
+    return Measurements(list(found), np.stack(list(found.values()), 1), notes, of_places)
 
 
 def _header(rows: Iterator[Row]) -> tuple[list[str], list[Row]]:
@@ -197,6 +213,20 @@ def _numbers(cells: Sequence[str], lines: Sequence[int], title: str) -> list[flo
             line, cell = next(pair for pair in zip(lines, cells, strict=True) if pair[1] in wrong)
             raise UsageError(f"line {line}: '{some([cell])}' under '{some([title])}' is no number")
     return [values.get(cell, np.nan) for cell in cells]
+
+
+def _tells_the_place(values: NDArray[np.float32], objects: Objects) -> bool:
+    """Whether a column (N,) has one value in each image, or follows an edge or the middle of the boxes."""
+    rows = np.flatnonzero(np.isfinite(values))
+    own, in_one_image = values[rows], np.diff(objects.scene[rows]) == 0
+    if len(rows) < _FEWEST or not np.ptp(own):
+        return False
+    if in_one_image.sum() >= _FEWEST and not np.diff(own)[in_one_image].any():
+        return True
+    boxes = objects.boxes(rows[:: (step := len(rows) // _SAMPLED + 1)]).T
+    with np.errstate(invalid="ignore", divide="ignore"):
+        alike = np.corrcoef(own[::step], [*boxes, *(boxes[:2] + boxes[2:])])[0, 1:]
+    return bool((np.abs(alike) > _ALIKE).any())
 
 
 def _check_places(across: NDArray[np.float32], title: str, objects: Objects) -> None:

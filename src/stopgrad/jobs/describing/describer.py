@@ -118,7 +118,7 @@ class Describer:
             return True
         if not self.lets_labels_decide and then.surroundings != (self.wish != NO):
             return True
-        return then.columns != ({} if self.table is None else scales_of(self.table, 1)[0])
+        return then.measured != (None if self.table is None else self.table.digest)
 
     def description(self, with_surroundings: bool) -> Description:
         """Return one of the two descriptions."""
@@ -138,7 +138,7 @@ class Describer:
         cache, rows = self.cache(plain), np.random.default_rng(0).permutation(len(self._rows))[:SAMPLED]
         variance = float(cache.of(cache.complete(rows)).var(0, correction=0).sum())
         columns, weight = scales_of(self.table, variance)
-        return replace(plain, columns=columns, weight=weight)
+        return replace(plain, columns=columns, weight=weight, measured=self.table.digest)
 
     def cache(self, description: Description) -> VectorCache:
         """Return the encoder's vectors that a description begins with."""

@@ -30,6 +30,7 @@ class Description:
         neighbours: whether the mean of the nearest objects' vectors is added.
         columns: the median and the deviation of each of the user's measurements.
         weight: the factor of their standardised values.
+        measured: the `Measurements.digest` of the table from which the classifier has learned.
         evidence: that of the labels; None if they have not decided.
     """
 
@@ -38,6 +39,7 @@ class Description:
     neighbours: bool = False
     columns: dict[str, list[float]] = field(default_factory=dict)
     weight: float = 0.0
+    measured: str | None = None
     evidence: Evidence | None = field(default=None, compare=False)
 
     @classmethod
@@ -87,8 +89,10 @@ def scales_of(table: Measurements, variance: float) -> tuple[dict[str, list[floa
     columns = {}
     for name, values in zip(table.names, table.values.T.astype(np.float64), strict=True):
         low, median, high = np.nanquantile(values, (0.16, 0.5, 0.84))
-        if deviation := (high - low) / 2 or np.nanstd(values):
+        if name not in table.of_places and (deviation := (high - low) / 2 or np.nanstd(values)):
             columns[name] = [float(median), float(deviation)]
     if not columns:
-        raise UsageError("--measurements: each column has the same value for all objects")
+        raise UsageError(
+            "--measurements: no column tells the objects of an image apart; name another table, or none"
+        )
     return columns, float(f"{(variance / (len(columns) + FEW)) ** 0.5:.3g}")
