@@ -52,6 +52,9 @@ def mask(image, objects=1):
     [
         (lambda x, _: {"image": noisy(x), "mask": mask(x), "label": 2}, None, 1, 2),
         (lambda x, _: {"mask": mask(x), "image": noisy(x), "label": 2}, None, 1, 2),
+        (lambda x, _: {"mask": mask(x)[0].long(), "image": noisy(x), "label": 2}, None, 1, 2),
+        (lambda x, _: {"mask": mask(x), "views": [noisy(x), noisy(x)], "label": 2}, None, 2, 2),
+        (lambda x, _: {"masks": [mask(x), mask(x)], "views": [noisy(x), noisy(x)]}, None, 2, None),
         (lambda x, _: {"image": noisy(x), "depth": 1 - x, "label": 2}, "image", 1, 2),
         (lambda x, _: (noisy(x), mask(noisy(x))), None, 1, None),
         (lambda x, _: (noisy(x), noisy(x), mask(x, 40), 2), None, 2, 2),

@@ -11,6 +11,7 @@ from functools import partial
 
 import numpy as np
 import pytest
+import torch
 from sklearn.preprocessing import StandardScaler
 from torch import nn
 from torchvision.transforms import v2
@@ -199,10 +200,23 @@ def hash_in(text, **values):
         "import re\nFOUND = re.compile('a' * N).match\nterm = lambda z: FOUND(z)",
         "import functools\nsoft = functools.cache(lambda z: N * z)\nterm = lambda z: soft(z)",
         "term = nn.ReLU()\nterm.register_forward_hook(lambda module, z, out: N * out)",
+        "term = nn.ReLU()\nterm.register_full_backward_hook(lambda module, z, out: (N * z[0],))",
+        "from functools import *\nf = lambda z, w: w * z\nterm = update_wrapper(partial(f, w=N), f)",
+        "import functools\nclass Times: pass\nterm = functools.update_wrapper(Times(), abs)\nterm.w = N",
+        "class term:\n    @staticmethod\n    def __call__(z):\n        return N * z",
+        "__gain = N\nterm = lambda z: __gain * z",
+        "import torch\nf = torch.vmap(torch.sum, in_dims=N)\nterm = lambda z: f(z)",
+        "import os\nBEGUN = os.urandom(8)\nterm = lambda z, teacher: N * teacher.eval()(z)",
     ],
 )
 def test_a_value_counts_however_the_code_reaches_or_changes_it(text):
     first, again, other = (hash_in(text, N=n, Scaler=StandardScaler, nn=nn) for n in (1, 1, 50))
+    assert first == again != other
+
+
+def test_a_function_of_torchscript_counts_by_its_code():
+    units = (torch.jit.CompilationUnit(f"def term(z):\n    return {n} * z") for n in (1, 1, 50))
+    first, again, other = (source_hash(unit.term) for unit in units)
     assert first == again != other
 
 

@@ -28,7 +28,8 @@ from stopgrad._utils.own_functions import globals_in, late_imports, names_in, so
 
 OF_EVERY_MODULE = frozenset(vars(nn.Module()))
 DIGITS = 20
-ANY_NAME = {"getattr", "attrgetter", "vars", "globals", "eval", "exec", "__dict__"}
+ANY_GLOBAL = {"globals", "eval", "exec"}
+ANY_NAME = {"getattr", "attrgetter", "vars", "__dict__", *ANY_GLOBAL}
 """Code that uses one of these can read what it does not name."""
 GENERATORS = (random.Random, np.random.Generator, np.random.RandomState, torch.Generator)
 """Their state differs in each process, unless they are seeded."""
@@ -104,7 +105,7 @@ class _Reader:
 
     def _named(self, space: Mapping[str, Any]) -> dict[str, str]:
         names = space.keys() - {"resume"} if self._names & ANY_NAME else space.keys() & self._names
-        return {name: self.text(space[name]) for name in sorted(names) if not name.startswith("__")}
+        return {name: self.text(space[name]) for name in sorted(names) if not _is_special(name)}
 
     def _pieces(self, value: Any) -> Iterator[str]:
         if isinstance(value, Tensor):
@@ -130,8 +131,11 @@ class _Reader:
             yield from self._of_class(value)
         elif isinstance(value, FunctionType) and is_users(value):
             yield from self._of_function(value)
-        elif "__wrapped__" in getattr(value, "__dict__", ()) or isinstance(value, staticmethod | classmethod):
-            yield self.text(value.__wrapped__)  # by a library's decorator
+        elif _is_decorated(value):  # the decorator's arguments count, but not its caches
+            cells = _cells(value) if isinstance(value, FunctionType) else []
+            yield self.text((value.__wrapped__, [one for one in cells if isinstance(one, float | int)]))
+        elif isinstance(value, torch.jit.ScriptFunction):
+            yield value.code
         elif isinstance(value, FunctionType):
             yield from (_package_of(value), value.__qualname__, self.text(_cells(value)))
         elif isinstance(value, nn.Module):
@@ -140,11 +144,11 @@ class _Reader:
             yield from (self.text(type(value)), self.text(_state(value)))
 
     def _of_function(self, function: FunctionType) -> Iterator[str]:
-        names, known = names_in(function), function.__globals__
-        self._names |= names
-        self._namespaces += [known] if names & {"globals", "eval", "exec"} else []
+        read, known = globals_in(function), function.__globals__
+        self._names |= (names_in(function) - ANY_GLOBAL) | read  # a module's ``eval`` is not Python's
+        self._namespaces += [known] if read & ANY_GLOBAL else []
         self.imported |= (late := late_imports(function))
-        used = {name: known[name] for name in sorted(globals_in(function) & known.keys()) if name[:2] != "__"}
+        used = {name: known[name] for name in sorted(read & known.keys()) if not _is_special(name)}
         yield source_of(function)
         yield self.text((function.__defaults__, function.__kwdefaults__, vars(function), _cells(function)))
         yield self.text((used, late))
@@ -155,7 +159,8 @@ class _Reader:
             return
         yield from (kind.__name__, self.text(kind.__bases__))
         for name, member in sorted(vars(kind).items()):
-            if isinstance(member, FunctionType) or not name.startswith(("__", "_abc_", "_backward_cls")):
+            is_method = isinstance(member, FunctionType | staticmethod | classmethod) or name == "__call__"
+            if is_method or not name.startswith(("__", "_abc_", "_backward_cls")):
                 yield f"{name} = {self.text(member)}"
 
     def _of_module(self, module: nn.Module) -> Iterator[str]:
@@ -165,8 +170,20 @@ class _Reader:
         self.weights += built.values()
         shapes = [(name, tuple(tensor.shape), tensor.requires_grad) for name, tensor in built.items()]
         hooks = [*module._forward_pre_hooks.values(), *module._forward_hooks.values()]
+        hooks += [*module._backward_pre_hooks.values(), *module._backward_hooks.values()]
         own = {name: one for name, one in vars(module).items() if name not in OF_EVERY_MODULE}
         yield self.text((type(module), shapes, list(module._modules.items()), hooks, own))
+
+
+def _is_special(name: str) -> bool:
+    return name.startswith("__") and name.endswith("__")
+
+
+def _is_decorated(value: Any) -> bool:
+    """Whether a library has wrapped a function. A partial or a user's object may only bear its name."""
+    if isinstance(value, partial) or is_users(type(value)):
+        return False
+    return "__wrapped__" in getattr(value, "__dict__", ()) or isinstance(value, staticmethod | classmethod)
 
 
 def _cells(function: FunctionType) -> list[Any]:

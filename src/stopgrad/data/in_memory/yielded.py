@@ -62,11 +62,13 @@ class Yielded:
     Attributes:
         column: the key of the views, if the items are dictionaries and the user has named it.
         masks: the places among an item's arrays that hold masks, and no views.
+        masked: the keys that do so in a dictionary.
     """
 
     dataset: Any
     column: str | None = None
     masks: tuple[int, ...] = ()
+    masked: tuple[Any, ...] = ()
 
     @classmethod
     def found_in(cls, data: Any, column: str | None = None) -> "Yielded | None":
@@ -76,14 +78,15 @@ class Yielded:
         if not is_indexed or is_table or isinstance(data, str | Mapping | IterableDataset) or not len(data):
             return None
         with generators_kept():
-            found = cls(data, column)
-            item = found._named(0)
+            found, rows = cls(data, column), range(min(TRIED, len(data)))
+            if isinstance(item := found._named(0), Mapping):
+                found = replace(found, masked=_keys_of_masks([found._named(row) for row in rows]))
+                item = found._named(0)
             entries = (
                 item.values() if isinstance(item, Mapping) else item if isinstance(item, list | tuple) else ()
             )
             has_list = any(isinstance(one, list | tuple) and len(views_in([one])[0]) > 1 for one in entries)
-            rows = range(min(TRIED, len(data)))
-            if not has_list:
+            if not has_list and not isinstance(item, Mapping):
                 found = replace(
                     found, masks=_masks_among([read for row in rows for read in found._read(row)])
                 )
@@ -122,7 +125,7 @@ class Yielded:
         item = self.dataset[position]
         if isinstance(item, Mapping) and self.column in item:
             return {self.column: item[self.column], "label": item.get("label")}
-        return item
+        return {key: one for key, one in item.items() if key not in self.masked} if self.masked else item
 
     def _read(self, position: int) -> list[list[np.ndarray]]:
         """Return the views of an item with several seeds."""
@@ -135,6 +138,13 @@ class Yielded:
     def _changes(self, position: int) -> bool:
         read = [[view.tobytes() for view in views] for views in self._read(position)]
         return any(views != read[0] for views in read)
+
+
+def _keys_of_masks(items: list[Mapping[Any, Any]]) -> tuple[Any, ...]:
+    """Return the keys under which every item has a mask beside an image, whatever their shapes are."""
+    keys = [key for key in items[0] if key != "label" and all(views_in([one.get(key)])[0] for one in items)]
+    firsts = [[_values(views_in([item[key]])[0][0]) for key in keys] for item in items]
+    return tuple(keys[place] for place in _masks_among(firsts))
 
 
 def _masks_among(items: list[list[np.ndarray]]) -> tuple[int, ...]:
