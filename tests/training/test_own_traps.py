@@ -90,6 +90,14 @@ def test_a_column_that_holds_the_labels_or_groups_is_no_input(column, given):
     np.testing.assert_allclose(inputs, rows.drop(columns=column), rtol=1e-6)
 
 
+def test_a_list_of_roles_replaces_that_of_the_users_method_and_can_be_changed():
+    method = sg.Method(target="ema", views=[sg.View(), sg.View(networks="online"), sg.View(size=0.5)])
+    given = {"method": method, "views": [sg.View(), sg.View(strength="weak")]}
+    assert with_own_code(given)["view_roles"] == {"view1": {}, "view2": {"strength": "weak"}}
+    changed = with_own_code({**given, "view_roles": {"view2": {"count": 3}}})
+    assert changed["view_roles"]["view2"] == {"strength": "weak", "count": 3}
+
+
 def test_a_view_may_be_a_batch_of_one():
     assert torch.equal(as_tensor(IMAGES[:1]), IMAGES[0])
 

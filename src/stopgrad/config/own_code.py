@@ -36,26 +36,29 @@ OPEN: dict[str, type[Own]] = {
 """The settings whose value may be the user's code, beside the terms."""
 
 
-def with_own_code(changes: Mapping[str, Any]) -> dict[str, Any]:
+def with_own_code(changes: Mapping[str, Any], below: Mapping[str, Any] | None = None) -> dict[str, Any]:
     """Return the caller's settings with plain values in place of a `Method`, code or ``file.py:name``.
 
     What a `Method` says counts as the user's choice, below the other ``changes``. The recipe chooses the
-    options that it leaves unsaid, as it does for our methods.
+    options that it leaves unsaid, as it does for our methods. An earlier result may lie ``below``. Roles
+    that are given as ``views`` replace all earlier ones.
 
     Raises:
         UsageError: if a file cannot be imported, or a part asks for arguments that it cannot get.
     """
     plain = dict(changes)
-    if "views" in plain:
-        plain |= _views(plain.pop("views"))
+    views = _views(plain.pop("views")) if "views" in plain else {}
+    plain = merge(views, {name: one for name, one in plain.items() if name not in views or one is not None})
     for name in OPEN.keys() & plain.keys() - {"views"}:
         plain[name] = _part(OPEN[name], plain[name], name)
     if plain.get("terms") is not None:
         plain["terms"] = _terms(plain["terms"])
-    method = plain.get("method")
+    method, earlier = plain.get("method"), dict(below or {})
     if isinstance(method, Frozen) or is_reference(method):
-        plain = merge(_of_method(plain.pop("method")), plain)
-    return plain
+        earlier = merge(earlier, _of_method(plain.pop("method")))
+    if "view_roles" in views:
+        earlier.pop("view_roles", None)
+    return merge(earlier, plain)
 
 
 def check_passed(settings: Mapping[str, Any], changes: Mapping[str, Any], source: str) -> None:
