@@ -3,6 +3,7 @@
 from pathlib import Path
 
 import pytest
+import torch
 from PIL import Image
 
 import stopgrad as sg
@@ -10,6 +11,8 @@ from stopgrad.config.parse import leaves
 from stopgrad.config.resolve import resolve
 from stopgrad.lab.ledger import executors
 from stopgrad.lab.ledger.schema import Result
+from stopgrad.lab.ledger.scores import Scoring
+from stopgrad.lab.ledger.store import TrialStore
 from stopgrad.lab.sweeps.ablations import ABLATIONS
 from stopgrad.lab.sweeps.grid import Grid
 from stopgrad.stored.run import Run
@@ -63,6 +66,48 @@ def test_an_ablation_changes_its_part_and_nothing_else(method, lacking):
         assert "sg" not in run.full_method.functions
 
 
+@pytest.mark.parametrize("key", [lambda t: t, lambda t: t.detach()], ids=["open", "detached"])
+@pytest.mark.parametrize("is_term", [False, True])
+def test_a_stop_gradient_in_the_users_loss_is_not_called_removed(key, is_term):
+    calls = []
+
+    def distance(p1, t2):
+        calls.append(1)
+        return (p1 - key(t2)).square().mean()
+
+    parts = {"pairing": [], "terms": [distance]} if is_term else {"distance": distance}
+    runs, grid = runs_of(sg.Method(target="ema", **parts))
+    is_open = key(torch.ones(1, requires_grad=True)).requires_grad
+    assert ("no stop-gradient" in runs) == is_open != any("detach" in line for line in grid.left_out)
+    assert not calls
+
+
+def test_shared_roles_go_only_to_the_methods_without_any():
+    own = sg.Method(target="ema", views=[sg.View(), sg.View(count=3, networks="online")])
+    shared = {"views": [sg.View(), sg.View(strength="weak")]}
+
+    def strengths(**methods):
+        return [
+            [role.strength for role in one.full_method.roles]
+            for one in Grid.of(methods, shared, {}, 1).settings
+        ]
+
+    byol, dino, ours = strengths(byol="byol", dino="dino", own=own)
+    assert [byol] == strengths(own=own) == [["strong", "weak"]]
+    assert (set(dino), ours) == ({"strong"}, ["strong"] * 4)
+
+
+def test_a_collapse_that_only_the_doctor_sees_is_named(made_up, monkeypatch, tmp_path):
+    monkeypatch.setattr(TrialStore, "run_of", lambda store, _: store.folder)
+    monkeypatch.setattr(Scoring, "jobs_of", lambda *_: {})
+    (trials := tmp_path / "out" / "trials").mkdir(parents=True)
+    (trials / "summary.json").write_text("{}")
+    for verdict in ("few-prototypes", "healthy"):
+        monkeypatch.setattr(Run, "summary", {"verdict": verdict})
+        notes = sg.sweep(method="dino", out=trials.parent, seeds=1, quiet=True)["notes"]
+        assert any("DINO collapsed with seed 1" in note for note in notes) == (verdict != "healthy")
+
+
 def test_dino_keeps_its_centre_and_loses_all_of_its_weight_decay():
     runs, _ = runs_of("dino", optimizer={"final_weight_decay": 0.4, "predictor": {"weight_decay": 0.1}})
     assert {run.target.centring for run in runs.values()} == {0.9}
@@ -100,8 +145,8 @@ def test_each_method_keeps_its_views_and_the_table_has_their_cost(made_up):
     result = sg.sweep(method=methods, views="mild", seeds=1, quiet=True)
     views = [trial.arguments["views"] for trial in made_up]
     assert (views[0]["kind"], views[1:]) == ("own", ["mild"] * 3)
-    assert [row["passes"] for row in result.rows] == [4, 2, 2, 6]
-    assert [row[-1] for row in result["shown"][0]] == ["passes", "4", "2", "2", "6"]
+    assert [row["passes"] for row in result.rows] == [4, 2, 2, 5]
+    assert [row[-1] for row in result["shown"][0]] == ["passes", "4", "2", "2", "5"]
 
 
 def test_a_method_with_a_mask_gives_all_the_same_transformer(made_up, draw):

@@ -215,7 +215,7 @@ def test_a_value_counts_however_the_code_reaches_or_changes_it(text):
 
 
 def test_a_function_of_torchscript_counts_by_its_code():
-    units = (torch.jit.CompilationUnit(f"def term(z):\n    return {n} * z") for n in (1, 1, 50))
+    units = (torch.jit.CompilationUnit(f"def term(z):\n    return {n} * z\n") for n in (1, 1, 50))
     first, again, other = (source_hash(unit.term) for unit in units)
     assert first == again != other
 

@@ -14,11 +14,12 @@ from typing import Any, Literal, NamedTuple
 from torch import nn
 
 from stopgrad.config.resolve import resolve
+from stopgrad.diagnostics.diagnosis import COLLAPSES
 from stopgrad.evaluation.review import Asked
 from stopgrad.lab.ledger.runner import Job
 from stopgrad.lab.ledger.schema import Result, Trial, canonical
 from stopgrad.lab.ledger.store import Record, TrialStore
-from stopgrad.stored.run import RunFolder
+from stopgrad.stored.run import Run, RunFolder
 
 UNTRAINED, START = BASELINES = "untrained", "start"
 """The lines of a table that show the encoder before training, with random and with pretrained weights."""
@@ -108,6 +109,9 @@ class Scoring:
     def added_to(self, job: Job, record: Record, store: TrialStore) -> Record:
         """Return a finished training with its numbers `_by_encoder`, and those of its finished `jobs_of`."""
         numbers = _by_encoder(record.result, settings_of(job.trial))
+        if (run := store.run_of(record)) is not None and RunFolder(run).summary.is_file():
+            # prototypes, tokens and neighbours can collapse while z varies
+            numbers["collapsed"] = float(Run(run).summary.get("verdict") in COLLAPSES)
         for prefix, scoring in self.jobs_of(job, record, store).items():
             if scored := store.get(scoring.trial):
                 numbers |= {prefix + name: value for name, value in scored.result.numbers.items()}

@@ -1,11 +1,16 @@
 """The papers' questions to any method: each removes or replaces one part, and leaves all other settings."""
 
+import pickle
 import re
 from collections.abc import Callable
 from typing import Any
 
+import torch
+
+from stopgrad._utils.caller import generators_kept
 from stopgrad.config.schema import RunSettings
 from stopgrad.errors import UsageError
+from stopgrad.lab.ledger.own_code import packed
 from stopgrad.methods.method import Method
 
 Changes = dict[str, Any]
@@ -40,7 +45,36 @@ def _without_stop_gradient(settings: RunSettings) -> Changes:
         | {end: re.sub(r"sg\((.*?)\)", r"\1", getattr(pair, end)) for end in ("query", "key")}
         for pair in method.pairing
     ]
-    return _own_network(method, stop_gradient=False) | {"pairing": pairing}
+    changes = _own_network(method, stop_gradient=False) | {"pairing": pairing}
+    if _stops_it_itself(method, settings):
+        raise UsageError("your own loss passes no gradient to its target; does it detach it?")
+    return changes
+
+
+def _stops_it_itself(method: Method, settings: RunSettings) -> bool:
+    """Whether the user's code keeps every gradient from the target. A copy is tried on random vectors."""
+    is_paired, head = any(pair.weight for pair in method.pairing), settings.projector
+    own = [part for path, part in method.own_parts.items() if path.startswith("terms.") or path == "distance"]
+    if is_paired and "distance" not in method.own_parts:
+        return False
+    width = head.prototypes if head.kind == "prototypes" else head.out or 64
+    code = packed(own)
+    with generators_kept(), torch.enable_grad():
+        z, t = (torch.randn(settings.batch_size, width, requires_grad=True) for _ in range(2))
+        nodes = {letter: [t if letter == "t" else z] * len(method.roles) for letter in "hzpt"}
+        try:
+            losses = [
+                part.build(width)(nodes) if part.role == "terms" else is_paired * part(z, t)
+                for part in (pickle.loads(code)[0] if code else ())
+            ]
+        except UsageError:  # it needs other shapes, or tokens
+            return False
+        return not any(loss.requires_grad and _reaches(loss, t) for loss in losses)
+
+
+def _reaches(loss: torch.Tensor, node: torch.Tensor) -> bool:
+    (gradient,) = torch.autograd.grad(loss, node, allow_unused=True)
+    return gradient is not None and bool(gradient.any())
 
 
 def _without_predictor(settings: RunSettings) -> Changes:

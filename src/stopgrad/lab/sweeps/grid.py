@@ -134,7 +134,7 @@ class Grid:
             by_depth = sorted(values, key=lambda path: path.count("."))  # a part comes before its options
             shared = _without(changes, {*without, *["views"] * (method in keeping)})
             layers = [shared, *(nested(path, values[path]) for path in by_depth)]
-            own = reduce(merge, map(with_own_code, layers), imported[method])
+            own = reduce(lambda below, layer: with_own_code(layer, below), layers, imported[method])
             given = _without(given_settings(own, config, None), {*without} - leaves(own).keys())
             given = _with_one_recipe(with_own_inputs(given), has_mask)
             try:
@@ -240,16 +240,22 @@ def _keeping_views(methods: Mapping[str, Mapping[str, Any]], changes: Mapping[st
     """Return the methods whose own views stay, although ``changes`` has views for the other methods."""
     own, shared = [name for name, method in methods.items() if "views" in method], changes.get("views")
     is_whole = shared is not None and (not isinstance(shared, Mapping) or bool({"kind", "first"} & {*shared}))
+    if is_whole and "view_roles" in with_own_code({"views": shared}):  # these would replace a method's roles
+        own = [name for name, method in methods.items() if name in own or _roles_of(method)]
     if not own or not is_whole or len(own) == len(methods):
         return []
     note(f"views applies only to {', '.join(name for name in methods if name not in own)}")
     return own
 
 
-def _has_mask(method: Mapping[str, Any]) -> bool:
-    """Whether the settings of a method, from `with_own_code`, hide patches."""
+def _roles_of(method: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return the roles of the views in the settings of a method, from `with_own_code`."""
     usual = entry_of(method["method"]).method.model_dump(include={"view_roles"}, exclude_none=True)
-    return any(role.get("mask") is not None for role in section(merge(usual, method), "view_roles").values())
+    return section(merge(usual, method), "view_roles")
+
+
+def _has_mask(method: Mapping[str, Any]) -> bool:
+    return any(role.get("mask") is not None for role in _roles_of(method).values())
 
 
 def _with_one_recipe(changes: Mapping[str, Any], has_mask: bool) -> dict[str, Any]:

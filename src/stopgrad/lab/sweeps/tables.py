@@ -301,7 +301,7 @@ def failures(lines: Sequence[Line]) -> list[str]:
             numbers = record.result.numbers
             if numbers.get("diverged"):
                 sentences.append(f"{name} diverged with seed {seed}.")
-            elif numbers.get("z.collapsed") and line.name != UNTRAINED:
+            elif (numbers.get("collapsed") or numbers.get("z.collapsed")) and line.name != UNTRAINED:
                 sentences.append(f"{name} collapsed with seed {seed}, which is in its mean.")
     return sentences
 
