@@ -142,7 +142,12 @@ def test_the_page_leaves_out_the_same_islands_as_the_classifier():
     home = torch.tensor(vectors(truth, seed=0) + np.outer(rows >= 393, 14 * AXES[10])).float()
     labels = Labels(tuple("abcd"), np.where((rows < 60) | (rows == 399), truth, -1), np.full(400, ""))
     known = SimpleNamespace(
-        labels=labels, learned=np.zeros(len(rows), bool), groups=None, lots=np.ones(400), take=lambda _: known
+        labels=labels,
+        learned=np.zeros(len(rows), bool),
+        groups=None,
+        lots=np.ones(400),
+        refused={},
+        take=lambda _: known,
     )
     classes, leads = predictions(SimpleNamespace(rows=rows, space=Space(home)), known)
     scores = fit_classes(Space(home), labels).model.scores(home)
