@@ -120,6 +120,12 @@ def test_imagej_measures_in_the_unit_and_from_the_origin_of_the_image():
     assert boxes(theirs("imagej/boxes.csv")) == BOXES  # measured before the scale was set
 
 
+def test_a_table_in_another_order_than_imagejs_is_in_pixels():
+    as_tiff(imagej=True, resolution=(1 / 1.2, 1 / 1.2), metadata={"unit": "um"})
+    table = write_rows("own.csv", [("file", "X", "Y", "Area"), ("f0.tif", 45.5, 15.5, 9)])
+    assert [row[2:4] for row in positions(found(table))] == [(45, 15)]
+
+
 def test_imagej_measures_a_scan_in_inches():
     as_tiff(resolution=(300, 300), resolutionunit="inch")
     assert boxes(theirs("imagej/inches.csv")) == BOXES

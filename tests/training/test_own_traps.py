@@ -68,6 +68,10 @@ def test_only_the_views_of_an_item_are_views(make, column, views, label):
     assert all((view - IMAGES[3]).abs().max() < 0.2 for view in found)
 
 
+def test_a_black_and_white_input_beside_its_noisy_copy_is_no_mask():
+    assert len(Yielded.found_in(Items(lambda x, _: (mask(x), noisy(mask(x)))))(0)) == 2
+
+
 def test_views_that_are_all_black_and_white_are_no_masks():
     assert len(Yielded.found_in(Items(lambda x, _: (mask(noisy(x)), mask(noisy(x)))))(0)) == 2
 

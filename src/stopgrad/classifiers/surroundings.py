@@ -29,7 +29,7 @@ ENOUGH = 40
 """Number of disputed labels after which no more are asked for."""
 
 
-class Evidence(NamedTuple):
+class SurroundingsEvidence(NamedTuple):
     """The numbers of labels that only the surroundings get right, and that only the object itself does."""
 
     helps: int = 0
@@ -39,7 +39,7 @@ class Evidence(NamedTuple):
     def shows_help(self) -> bool:
         """Whether so many more speak for the surroundings that it is hardly chance.
 
-        >>> Evidence(4, 0).shows_help, Evidence(5, 0).shows_help, Evidence(12, 6).shows_help
+        >>> tuple(SurroundingsEvidence(*one).shows_help for one in ((4, 0), (5, 0), (12, 6)))
         (False, True, False)
         """
         from scipy.special import bdtrc  # here, because it would delay every command
@@ -78,12 +78,12 @@ def in_mixed_fields(classes: Ints, fields: Ints) -> Mask:
     return np.asarray(counts.max(1) <= MIXED * counts.sum(1))[field]
 
 
-def evidence_of(own: Tensor, wide: Tensor, classes: Ints, is_mixed: Mask) -> Evidence:
+def evidence_of(own: Tensor, wide: Tensor, classes: Ints, is_mixed: Mask) -> SurroundingsEvidence:
     """Predict each label (L,) from the others, by its vectors (L, *) without and with the surroundings."""
     targets, ridge = _targets(classes)
     kernels = torch.stack([_kernel(one, one) for one in (own, wide)])
     alone, together = held_out_by_each(kernels, targets, [ridge] * 2, None).argmax(2).numpy() == classes
-    return Evidence(int((together & ~alone & is_mixed).sum()), int((alone & ~together).sum()))
+    return SurroundingsEvidence(int((together & ~alone & is_mixed).sum()), int((alone & ~together).sum()))
 
 
 def are_disputed(own: Tensor, wide: Tensor, classes: Ints) -> Mask:

@@ -47,8 +47,8 @@ NOT_TAUGHT = (
 )
 UNSETTLED = f"{SUSPECTED} the short run, in which batch normalisation has not caught up with the weights"
 _NOT_COMPUTED = "predictor.after_step is never called"
-NO_CENTRING = f"the teacher's output is not centred; one prototype then takes over ({CARON}, section 5.3)"
-NO_SHARPENING = f"the teacher is not sharper than the student; it then becomes uniform ({CARON}, section 5.3)"
+NO_CENTRING = f"{SUSPECTED} the teacher's output, which is not centred ({CARON}, section 5.3)"
+NO_SHARPENING = f"{SUSPECTED} the teacher's temperature, which is too high ({CARON}, section 5.3)"
 NOT_HELD = "this part has a gradient, but no optimiser updates it"
 
 CLOSED_FORM = ("spectral", "partitioned", "optimal")

@@ -87,9 +87,8 @@ class Yielded:
             )
             has_list = any(isinstance(one, list | tuple) and len(views_in([one])[0]) > 1 for one in entries)
             if not has_list and not isinstance(item, Mapping):
-                found = replace(
-                    found, masks=_masks_among([read for row in rows for read in found._read(row)])
-                )
+                masks = _masks_among([read for row in rows for read in found._read(row)])
+                found = replace(found, masks=tuple(at for at in masks if at))  # the image comes first
             return found if has_list or any(map(found._changes, rows)) else None
 
     def __call__(self, position: int) -> list[Any]:

@@ -1,10 +1,13 @@
 """The files that `classify` writes. They are checked before any long work."""
 
-from dataclasses import dataclass
+import time
+from contextlib import suppress
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
 from stopgrad._utils.extras import require
+from stopgrad._utils.files import remove_leftovers
 from stopgrad._utils.paths import local_output
 from stopgrad._utils.progress import phase
 from stopgrad.data.files.storage import Place, check_writable, place_of, relative, resolved
@@ -39,6 +42,7 @@ class OutputFiles:
     onnx: str | Path | None
     report: Place | None = None
     folders: ClassFolders | None = None
+    began: float = field(default_factory=time.time, compare=False)
 
     @classmethod
     def checked(
@@ -115,7 +119,8 @@ class OutputFiles:
         places = {"out": self.out, "counts": self.counts, "report": self.report}
         places["onnx"] = None if self.onnx is None else Path(self.onnx)
         named = {flag: one for flag, one in places.items() if isinstance(one, Path)}
-        with result_files(named.values(), [self.folders.lock] if self.folders else []) as files:
+        locks = [self.folders.lock] if self.folders and "class" in result.table else []
+        with result_files(named.values(), locks) as files:
             if self.out is not None:
                 files.renew((maps := MapFolder(self.out)).place, self.out.stem, maps.suffixes)
                 files.renew(folder_for(self.out), self.out.stem)
@@ -130,6 +135,8 @@ class OutputFiles:
                 result.notes += mark_others(named, shown := _shown_by(result), files)
                 remember(named, shown, files)
         result.notes += files.notes
+        with suppress(OSError):
+            remove_leftovers(result.embedded.source.loaded.folder.path, before=self.began)
         if self.out in files.kept and self.out.suffix.lower() in TABLES:
             result.notes.append(
                 "corrections in that file count only in its column 'label', and only with --labels"

@@ -1,13 +1,10 @@
 """`stopgrad classify`: a class, or a measurement, for every image."""
 
-import time
 from collections.abc import Sequence
-from contextlib import suppress
 from pathlib import Path
 
 from torch import nn
 
-from stopgrad._utils.files import remove_leftovers
 from stopgrad._utils.paths import local_input
 from stopgrad._utils.progress import display
 from stopgrad.data.labels.in_memory.arrays import LabelsLike
@@ -85,7 +82,6 @@ def classify(
         >>> result = sg.classify("runs/first", labels="labels.csv")  # doctest: +SKIP
         >>> result.table.sort_values("confidence").head()  # doctest: +SKIP
     """
-    began = time.time()
     with display(not quiet):
         changes = data_changes(data, tile=tile, objects=objects, batch=batch)
         inputs = Inputs.open(run, changes, labels, device, model=model, exact=exact, lazily=True)
@@ -114,8 +110,6 @@ def classify(
         if predictions.is_new:
             keep(result)
         written = outputs.write(result)
-        with suppress(OSError):
-            remove_leftovers(inputs.loaded.folder.path, before=began)
     entries = result.entries(written.pop("out"), written.pop("onnx"), written.pop("maps"))
     return Classified(entries | written, result.table)
 

@@ -31,7 +31,7 @@ Writer = Callable[[Path], object]
 
 
 @dataclass
-class _Folder:
+class _ResultFolder:
     """A folder of results of the table ``stem``. Its earlier files with these ``suffixes`` are outdated."""
 
     place: Place
@@ -57,7 +57,7 @@ class ResultFiles:
     def __init__(self, stack: ExitStack) -> None:
         self._stack, self.swap = stack, Swap()
         self.written, self.kept, self.notes = set[Place](), dict[Place, str](), list[str]()
-        self._folders: list[_Folder] = []
+        self._folders: list[_ResultFolder] = []
         self._uploads: dict[Url, tuple[Path, bool]] = {}
         self._removed: list[Url] = []
         self._scratch: Path | None = None
@@ -66,7 +66,7 @@ class ResultFiles:
         """Replace the folder of a table as a whole. Of our files with these suffixes, only new ones stay."""
         if isinstance(folder, Path):
             finish(folder.resolve())
-        self._folders.append(_Folder(folder, stem, tuple(suffixes)))
+        self._folders.append(_ResultFolder(folder, stem, tuple(suffixes)))
 
     def write(
         self, place: Place, write: Writer, origin: Callable[[Path], bytes] | None = None,
@@ -132,12 +132,12 @@ class ResultFiles:
         alone = sorted((str(place), name) for place, name in self.kept.items() if not self._around(place)[0])
         self.notes += [f"{place} {NOT_OURS}; it is kept as {name}" for place, name in alone]
 
-    def _around(self, place: Place) -> tuple[_Folder | None, str]:
+    def _around(self, place: Place) -> tuple[_ResultFolder | None, str]:
         """Return the folder of results that a place is in, and its path there."""
         found = ((one, name) for one in self._folders if (name := relative(place, one.place)))
         return next(found, (None, ""))
 
-    def _staged(self, folder: _Folder) -> Path:
+    def _staged(self, folder: _ResultFolder) -> Path:
         if folder.new is None:
             place = Path(str(folder.place)).resolve()
             folder.new = self.swap.replace(place, folder.ours)
@@ -146,7 +146,7 @@ class ResultFiles:
                 shutil.copymode(place, folder.new)
         return folder.new
 
-    def _complete(self, folder: _Folder) -> None:
+    def _complete(self, folder: _ResultFolder) -> None:
         """Say which earlier files of a folder are ours, take along those that stay, and write the list."""
         place, staying = Path(str(folder.place)), dict[str, str]()
         listed = _read_list(place)
@@ -174,7 +174,7 @@ class ResultFiles:
         elif folder.ours:
             self.swap.remove(place.resolve(), folder.ours)
 
-    def _empty_bucket(self, folder: _Folder) -> None:
+    def _empty_bucket(self, folder: _ResultFolder) -> None:
         """Remove our earlier files first, so that a stop leaves no old one beside the new table."""
         for name in Listing(f"{folder.place}/").names:
             file, is_gone = folder.place / name, False

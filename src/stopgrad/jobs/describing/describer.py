@@ -19,7 +19,7 @@ from stopgrad._utils.shell import quote
 from stopgrad.classifiers import surroundings
 from stopgrad.classifiers.labels import Ints
 from stopgrad.classifiers.ridge import in_turns
-from stopgrad.classifiers.surroundings import Evidence
+from stopgrad.classifiers.surroundings import SurroundingsEvidence
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.data.files.storage import file_digest
 from stopgrad.data.objects.blocks import objects_of
@@ -99,7 +99,7 @@ class Describer:
             return description
         if not self.lets_labels_decide:
             return self.description(self.wish != NO)
-        evidence = Evidence() if known.values is not None else self._evidence(known)
+        evidence = SurroundingsEvidence() if known.values is not None else self._evidence(known)
         return replace(self.description(evidence.shows_help), evidence=evidence)
 
     def contradicts(self, description: Description) -> bool:
@@ -183,14 +183,18 @@ class Describer:
         """Return the number of each object's field."""
         return np.asarray(self.objects.scene[self._rows[rows]])
 
-    def _evidence(self, known: KnownLabels) -> Evidence:
+    def _evidence(self, known: KnownLabels) -> SurroundingsEvidence:
         index, labelled = known.labels.index, np.flatnonzero(known.labels.known)
         is_mixed = np.zeros(len(index), bool)
         is_mixed[labelled] = surroundings.in_mixed_fields(index[labelled], self.fields_of(labelled))
         if is_mixed.sum() < surroundings.FEWEST:
-            return Evidence()
+            return SurroundingsEvidence()
         own, wide, rows = self.both(np.sort(in_turns(index)[:JUDGES].numpy()))
-        return surroundings.evidence_of(own, wide, index[rows], is_mixed[rows]) if len(rows) else Evidence()
+        return (
+            surroundings.evidence_of(own, wide, index[rows], is_mixed[rows])
+            if len(rows)
+            else SurroundingsEvidence()
+        )
 
     def both(self, rows: Ints) -> tuple[Tensor, Tensor, Ints]:
         """Return the `vectors` without and with the surroundings, and the rows that have both."""

@@ -11,7 +11,7 @@ import torch
 from numpy.typing import NDArray
 from torch import Tensor
 
-from stopgrad.classifiers.surroundings import Evidence
+from stopgrad.classifiers.surroundings import SurroundingsEvidence
 from stopgrad.data.objects.measurements import Measurements
 from stopgrad.data.usual_names import counted, some
 from stopgrad.errors import UsageError
@@ -40,13 +40,13 @@ class Description:
     columns: dict[str, list[float]] = field(default_factory=dict)
     weight: float = 0.0
     measured: str | None = None
-    evidence: Evidence | None = field(default=None, compare=False)
+    evidence: SurroundingsEvidence | None = field(default=None, compare=False)
 
     @classmethod
     def read(cls, stored: dict[str, Any] | None) -> "Description":
         """Return what `stored` has given."""
         evidence = (stored or {}).get("evidence")
-        return cls(**(stored or {}) | {"evidence": evidence and Evidence(*evidence)})
+        return cls(**(stored or {}) | {"evidence": evidence and SurroundingsEvidence(*evidence)})
 
     @property
     def stored(self) -> dict[str, Any]:

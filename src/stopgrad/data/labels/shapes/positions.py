@@ -9,7 +9,7 @@ import numpy as np
 
 from stopgrad._utils.extras import require
 from stopgrad.data.labels.label_kinds import parsed_numbers
-from stopgrad.data.labels.shapes.programs import IMAGEJ, Columns, program_columns
+from stopgrad.data.labels.shapes.programs import IMAGEJ, ProgramColumns, program_columns
 from stopgrad.data.tiles._ground import LONGITUDE_LATITUDE, Ground, Points, gdal_errors, with_gdal
 from stopgrad.data.usual_names import some
 from stopgrad.errors import UsageError
@@ -81,7 +81,7 @@ class Positions(NamedTuple):
     places: dict[str, int]
     titles: dict[str, str]
     system: str | None
-    known: Columns | None = None
+    known: ProgramColumns | None = None
 
 
 class Shape(NamedTuple):

@@ -9,7 +9,9 @@ from stopgrad.errors import UsageError
 
 IMAGEJ, CELLPROFILER, SKIMAGE, NAPARI = "ImageJ", "CellProfiler", "scikit-image", "napari"
 _BOX, _CORNERS, _POINT = ("x", "y", "width", "height"), ("x", "y", "x2", "y2"), ("x", "y")
-_OF_IMAGEJ = {"area", "mean", "perim", "circ", "intden", "feret", "slice", "xm"}
+_OF_IMAGEJ = {"perim", "circ", "intden", "feret", "xm"}
+_BEFORE_X = {"", "x", "label", "area", "mean"}
+"""Anybody's headings. ImageJ has a fixed order, in which they come before the position."""
 _OF_CELLPROFILER = (
     tuple(f"AreaShape_BoundingBox{end}_{axis}" for end in ("Minimum", "Maximum") for axis in "XY"),
     ("Location_Center_X", "Location_Center_Y"),
@@ -17,7 +19,7 @@ _OF_CELLPROFILER = (
 )
 
 
-class Columns(NamedTuple):
+class ProgramColumns(NamedTuple):
     """The ``program`` of a table, the column of each role, and those of further axes, counted from 0."""
 
     program: str
@@ -30,7 +32,7 @@ class Columns(NamedTuple):
         return 0.5 if self.program != IMAGEJ and len(self.places) == 2 else 0.0
 
 
-def program_columns(header: Sequence[str]) -> Columns | None:
+def program_columns(header: Sequence[str]) -> ProgramColumns | None:
     """Recognise a table by the headings of its program. A box is preferred to a point.
 
     >>> program_columns(["label", "centroid-0", "centroid-1"]).places
@@ -52,23 +54,23 @@ def _places(header: Sequence[str], roles: Sequence[str], titles: Sequence[str]) 
     return dict(zip(roles, map(header.index, titles), strict=False)) if set(titles) <= set(header) else None
 
 
-def _of_imagej(keys: Sequence[str], header: Sequence[str]) -> Columns | None:
+def _of_imagej(keys: Sequence[str], header: Sequence[str]) -> ProgramColumns | None:
     """X and Y are the centroid, and XM and YM the centre of mass. The corner of the box is BX and BY.
 
     R calls the column of row numbers X, and the centroid then X.1. A small x and y may be anybody's.
     """
     if places := _places(keys, _BOX, ("bx", "by", "width", "height")):
-        return Columns(IMAGEJ, places)
+        return ProgramColumns(IMAGEJ, places)
     if "width" in keys:  # as in the list of the ROI Manager, whose X and Y are a corner in pixels
         return None
     pairs = ("X.1", "Y"), ("X", "Y"), ("XM", "YM")
     places = next(filter(None, (_places(header, _POINT, pair) for pair in pairs)), None)
-    if places and (_OF_IMAGEJ & set(keys) or {"", "label", "x"} & set(keys[: places["x"]])):
-        return Columns(IMAGEJ, places)
+    if places and (_OF_IMAGEJ & set(keys) or _BEFORE_X & set(keys[: places["x"]])):
+        return ProgramColumns(IMAGEJ, places)
     return None
 
 
-def _of_cellprofiler(keys: Sequence[str], header: Sequence[str]) -> Columns | None:
+def _of_cellprofiler(keys: Sequence[str], header: Sequence[str]) -> ProgramColumns | None:
     """In a database, each heading begins with the name of its objects. Means are those of their children."""
     for titles in (list(map(_key, own)) for own in _OF_CELLPROFILER):
         own = [at for at, key in enumerate(keys) if re.fullmatch(f"(?!mean|median|stdev).*{titles[0]}", key)]
@@ -77,11 +79,11 @@ def _of_cellprofiler(keys: Sequence[str], header: Sequence[str]) -> Columns | No
             raise UsageError(f"has several kinds of objects ({named}); export each into a table of its own")
         start = keys[own[0]].removesuffix(titles[0]) if own else ""
         if places := _places(keys, _CORNERS, [start + title for title in titles]):
-            return Columns(CELLPROFILER, places)
+            return ProgramColumns(CELLPROFILER, places)
     return None
 
 
-def _of_arrays(keys: Sequence[str], header: Sequence[str]) -> Columns | None:
+def _of_arrays(keys: Sequence[str], header: Sequence[str]) -> ProgramColumns | None:
     """These number the axes of the array, so the row comes before the column, and any slice before both."""
 
     def numbered(name: str) -> list[int]:
@@ -92,8 +94,8 @@ def _of_arrays(keys: Sequence[str], header: Sequence[str]) -> Columns | None:
     if len(box) in (4, 6) and (centre or "-" in header[box[0]]):  # bbox_0 may as well be the x of COCO
         low, high = box[: len(box) // 2], box[len(box) // 2 :]
         places = dict(zip(_CORNERS, (low[-1], low[-2], high[-1], high[-2]), strict=True))
-        return Columns(SKIMAGE, places, tuple((centre or low)[:-2]))
+        return ProgramColumns(SKIMAGE, places, tuple((centre or low)[:-2]))
     for program, axes in ((SKIMAGE, centre or numbered("centroidweighted")), (NAPARI, numbered("axis"))):
         if len(axes) > 1:
-            return Columns(program, {"x": axes[-1], "y": axes[-2]}, tuple(axes[:-2]))
+            return ProgramColumns(program, {"x": axes[-1], "y": axes[-2]}, tuple(axes[:-2]))
     return None

@@ -26,7 +26,7 @@ _LOOKED_AT, _ABOVE, _MOST_CLASSES = 1000, 2, 100_000
 """Lines that show the columns, folders above the files that may name the classes, and a limit for these."""
 
 
-class Layout(NamedTuple):
+class YoloLayout(NamedTuple):
     """How many numbers of ``key_points`` follow each box, and whether a line ends with the id of a track."""
 
     key_points: int = 0
@@ -68,15 +68,15 @@ def _geometry(line: int, words: list[str], size: np.ndarray) -> Geometry:
     return (*(centre - sides / 2).tolist(), *(centre + sides / 2).tolist())
 
 
-def _layout(scenes: Scenes) -> Layout:
+def _layout(scenes: Scenes) -> YoloLayout:
     """Tell the columns by the data set's ``kpt_shape``, or else by the lines of all files together."""
     try:
         lines = [words for _, words in islice(chain.from_iterable(map(_lines, scenes.usable)), _LOOKED_AT)]
         rows = [np.array(words[1:], float) for words in lines]
     except (UsageError, ValueError):  # it is reported with its file and line
-        return Layout()
+        return YoloLayout()
     if not rows or min(map(len, rows)) < 6:
-        return Layout()
+        return YoloLayout()
     key_points = 0
     if len(set(map(len, rows))) == 1:
         with refused_as("the data set's kpt_shape is wrong"):
@@ -86,9 +86,9 @@ def _layout(scenes: Scenes) -> Layout:
     is_tracked = ends_in_id and any(
         row[-1] > 1 or len(row) == 6 or _is_apart(row[-2:], row[:-2]) for row in rows
     )
-    layout = Layout(key_points, is_tracked)
-    is_changed = any(layout.shape(words) != Layout().shape(words) for words in lines) or key_points
-    return Layout() if is_changed and scenes.as_before("YOLO's key points and tracks") else layout
+    layout = YoloLayout(key_points, is_tracked)
+    is_changed = any(layout.shape(words) != YoloLayout().shape(words) for words in lines) or key_points
+    return YoloLayout() if is_changed and scenes.as_before("YOLO's key points and tracks") else layout
 
 
 def _key_points(rows: np.ndarray) -> int:
