@@ -182,9 +182,8 @@ def test_points_on_five_channels(tmp_path, monkeypatch):
     labels = [
         (*row, truth({"file": row[0], "x": row[1], "y": row[2], "width": 0, "height": 0})) for row in rows
     ]
-    sg.classify(
-        "run", "all.csv", labels=write_rows("l.csv", [("file", "x", "y", "label"), *labels[:12]]), quiet=True
-    )
+    table = write_rows("l.csv", [("file", "x", "y", "label"), *labels[:12]])
+    sg.classify("run", "all.csv", labels=table, surroundings=True, quiet=True)  # so the blocks' vectors count
     assert [row["class"] for row in read_rows("all.csv")] == [row[3] for row in labels]
 
 

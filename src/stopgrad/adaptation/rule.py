@@ -72,7 +72,7 @@ WEIGHTINGS: dict[Mixture, tuple[float, float]] = {
     "objects": (1.0, 1.25),
     "shapes": (RIDGE, POWER),
     "textures": (RIDGE, POWER),
-    "own": (3.0, 0.5),
+    "own": (10.0, 0.5),
     "rings": (30.0, 0.5),
     "fields": (30.0, 0.5),
 }

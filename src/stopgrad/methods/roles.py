@@ -18,6 +18,7 @@ class View(Frozen):
     Each network runs only on the views that it sees, and the views of one role pass as one batch.
 
     Examples:
+        >>> import stopgrad as sg
         >>> large = View(count=2, area=(0.4, 1))
         >>> small = View(count=6, size=0.5, area=(0.05, 0.4), networks="online")
         >>> sg.Method(target="ema", views=[large, small]).views_per_image
