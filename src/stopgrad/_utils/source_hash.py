@@ -135,7 +135,7 @@ class _Reader:
             cells = _cells(value) if isinstance(value, FunctionType) else []
             yield self.text((value.__wrapped__, [one for one in cells if isinstance(one, float | int)]))
         elif isinstance(value, torch.jit.ScriptFunction):
-            yield value.code
+            yield str(value.code)
         elif isinstance(value, FunctionType):
             yield from (_package_of(value), value.__qualname__, self.text(_cells(value)))
         elif isinstance(value, nn.Module):
