@@ -158,6 +158,10 @@ def test_a_slide_is_zoomed_and_its_objects_are_fetched_for_the_view(start, monke
     save_image("masks/a_cp_masks.png", values)
     page = start("field", folder="fields", objects="masks")
     expect(page.get_by_label("Images", exact=True)).to_contain_text("Only 100 are drawn")
+    for _ in range(50):  # the count can come before the canvas is first painted
+        if colour(page, (800, 600), size).any():
+            break
+        page.wait_for_timeout(200)
     assert abs(colour(page, (800, 600), size) - 60).max() < 4  # from the smaller level
     page.get_by_label("Brighter").check()
     assert abs(colour(page, (800, 600), size) - 180).max() < 12
