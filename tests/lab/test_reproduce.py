@@ -95,7 +95,7 @@ def test_the_plan_names_what_would_run_and_older_trials_wait_for_the_flag(reprod
 @pytest.mark.parametrize(
     ("change", "said"),
     [
-        ("method=idea.py:method", "stopgrad sweep --method FILE.py:NAME"),
+        ("method=idea.py:method", "--method FILE.py:NAME to `stopgrad sweep`"),
         ("method=simsiam", "its own methods"),
         ("views=idea.py:views", "imports no code"),
         ("predictor.kind=idea.py:Gate", "imports no code"),

@@ -140,7 +140,7 @@ class Scale:
         if "method" in changes or own:
             raise UsageError(
                 f"--set {'method' if 'method' in changes else own[0]}: each experiment has its own methods, "
-                "and imports no code; for yours, use stopgrad sweep --method FILE.py:NAME"
+                "and imports no code; give yours as --method FILE.py:NAME to `stopgrad sweep`"
             )
         if not isinstance(linear, dict) or (linear and not self.protocols):
             raise UsageError("--set linear: needs a full scale, and the form linear.epochs=2")
