@@ -1,5 +1,6 @@
 """The page loses no label, and saves none that nobody saw, whatever happens to the table and the folder."""
 
+import csv
 import shutil
 from pathlib import Path
 
@@ -39,6 +40,20 @@ __all__ = ["start"]
 def choose(page, words):
     """Answer the page's question."""
     page.get_by_role("dialog").get_by_role("button", name=words).click()
+
+
+def test_excels_plain_csv_is_read_while_the_page_is_open(start):
+    labels, page = give(), start()
+    lines = [
+        f"{name};{label};chosen;{'später prüfen' * (name == '002.png')}" for name, label in labels.items()
+    ]
+    text = "\r\n".join(["id;label;asked;note", *lines]).replace("001.png;mucosa", "001.png;Drüse")
+    FILE.write_bytes(text.encode("cp1252"))
+    expect(page.get_by_text("Drüse").first).to_be_visible()
+    labels |= answer(page, 1) | {"001.png": "Drüse"}
+    saved = list(csv.DictReader(FILE.read_text("utf-8-sig").splitlines(), delimiter=";"))
+    assert {row["id"]: row["label"] for row in saved if row["label"]} == labels
+    assert [row["note"] for row in saved if row["note"]] == ["später prüfen"]
 
 
 def test_a_spreadsheets_save_is_merged_and_only_a_row_that_both_changed_is_disputed(start):

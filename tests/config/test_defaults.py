@@ -141,6 +141,7 @@ def test_the_defaults_give_the_stored_settings():
     rows, changed = read(), []
     for case, stored in rows:
         now = settings_of(*case)
+        stored.pop("data.guess_code_page", None)  # no longer a setting
         if differs := {
             path: (value, now.get(path)) for path, value in stored.items() if now.get(path) != value
         }:

@@ -11,12 +11,10 @@ COMMANDS = f"""
 import sys
 sys.modules.update(dict.fromkeys({ABSENT!r}))
 import stopgrad.selftest
-from pathlib import Path
 from stopgrad.cli import main
-Path("labels.csv").write_text("file,label\\n" + "".join(f"a/{{i}}.png,{{i % 4}}\\n" for i in range(0, 40, 2)))
 for words in (
     "pretrain --data images --out run --model convnet-s --epochs 1 --batch-size 8 --device cpu",
-    "embed run --labels labels.csv --out vectors.npz --device cpu",
+    "embed run --out vectors.npz --device cpu",
     "probe run --device cpu",
 ):
     sys.argv = ["stopgrad", *words.split()]
@@ -38,4 +36,4 @@ def test_a_folder_is_trained_reported_embedded_and_probed(tmp_path):
     assert all(text in page for text in ("Nearest neighbours", "Why this verdict", "pip install plotly"))
     with np.load(tmp_path / "vectors.npz") as found:
         assert len(found["vectors"]) == 40
-        assert found["classes"].tolist() == ["0", "2"]
+        assert found["classes"].tolist() == ["a", "b"]

@@ -1,7 +1,6 @@
 """Tables of labels, as people and spreadsheets write them."""
 
 import json
-import re
 import shutil
 
 import pytest
@@ -21,7 +20,7 @@ PLAIN = "file_name,label\n" + "".join(f"{name},{label}\n" for name, label in LAB
 BODY = PLAIN.partition("\n")[2]
 FORMS = {
     "plain": PLAIN,
-    **{code: PLAIN.encode(code) for code in ("utf-8-sig", "utf-16", "utf-16-be", "utf-32")},
+    **{code: PLAIN.encode(code) for code in ("utf-8-sig", "utf-16", "utf-16-be", "utf-32", "cp1252")},
     **{f"separator {one!r}": PLAIN.replace(",", one) for one in (";", "\t", "|", " , ")},
     **{f"line end {one!r}": PLAIN.replace("\n", one) for one in ("\r\n", "\r", "\n\n,\n", ",,\n")},
     "stated separator": "sep=;\n" + PLAIN.replace(",", ";"),
@@ -140,32 +139,18 @@ def test_numbers_in_other_columns_are_not_taken_for_files(content, tmp_path, tab
 
 WESTERN = ["Grün", "é", "µ", "5 µm", "Möwe", "forêt", "maçã", "blå"]
 WESTERN += ["dañado", "20°C", "a – b", "cm²", "cœur", "Crohn’s", "björk", "chêne", "ærfugl", "AÇÃO"]
-LIKE_OTHERS = ["naïve", "abîmé", "rivière"]  # alone, their bytes could as well be Latvian or Czech
-WORDS = {
-    "cp1252": [*WESTERN, *LIKE_OTHERS], "mac_roman": [*WESTERN, *LIKE_OTHERS],
-    "cp850": [*WESTERN, *LIKE_OTHERS, "niño", "saudável"],
-    "cp1254": ["ağaç", "sağlıklı", "yeşil"], "cp1257": ["pušis", "beržas", "upė", "bērzs", "ābols"],
-    "cp1250": ["kočka", "żółty"], "cp1251": ["да", "собака", "А"],
-    "cp932": ["猫", "良品"], "gbk": ["正常", "合格"], "cp949": ["고양이"],
-}  # fmt: skip
+WESTERN += ["naïve", "abîmé", "rivière", "später prüfen", "à vérifier"]
+OTHERS = ["ağaç", "pušis", "kočka", "собака", "猫", "正常", "고양이"]
 
 
-@pytest.mark.parametrize("code_page", WORDS)
+@pytest.mark.parametrize("encoding", ["cp1252", "utf-8", "utf-8-sig", "utf-16", "utf-16-le"])
 @pytest.mark.parametrize("rows", [2, 40])
-@pytest.mark.parametrize("old_run", [False, True])
-def test_no_garbled_class_passes(code_page, rows, old_run, table):
-    for word in (word for word in WORDS[code_page] if b"?" not in word.encode(code_page, "replace")):
-        text = "file;label\r\n" + "".join(f"img_{i:03}.jpg;{(word, 'x')[i % 2]}\r\n" for i in range(rows))
-        for unicode in ("utf-8", "utf-8-sig", "utf-16", "utf-16-le"):
-            assert read_text(table(text.encode(unicode)), old_run) == (text, None)
-        try:
-            found = read_text(table(text.encode(code_page)), old_run)[0]
-        except UsageError as error:
-            found = re.fullmatch(r"line 2: its encoding .* save it as UTF-8.*", str(error)) and "refused"
-        if not old_run:
-            assert found == "refused", word
-        else:
-            assert found in ([text] if code_page == "cp1252" and word in WESTERN else [text, "refused"]), word
+def test_letters_are_read_as_they_were_typed(encoding, rows, table):
+    for word in WESTERN if encoding == "cp1252" else [*WESTERN, *OTHERS]:
+        as_class = "".join(f"img_{i:03}.jpg;{(word, 'x')[i % 2]};\r\n" for i in range(rows))
+        in_a_note = "".join(f"img_{i:03}.jpg;x;{word * (i == 1)}\r\n" for i in range(rows))
+        for text in (f"file;label;note\r\n{body}" for body in (as_class, in_a_note)):
+            assert read_text(table(text.encode(encoding)))[0] == text
 
 
 @pytest.mark.parametrize("encoding", ["utf-16-le", "utf-16-be"])
@@ -174,16 +159,15 @@ def test_utf_16_without_a_mark_may_begin_in_any_alphabet(encoding, text, table):
     assert read_text(table(text.encode(encoding)))[0] == text
 
 
-def test_a_letter_at_the_end_of_a_long_table_counts_and_mixed_encodings_are_refused(table):
+def test_a_letter_at_the_end_of_a_long_table_counts(table):
     text = "id,label\n" + "a.png,x\n" * 30_000 + "b.png,Grün\n"
-    assert read_text(table(text))[0] == read_text(table(text.encode("cp1252")), True)[0] == text
-    with pytest.raises(UsageError, match="line 30002: its encoding"):
-        read_text(table(text.encode("cp1252")))
-    for first in ("utf-8", "utf-8-sig"):
-        mixed = table("id,label\na.png,Grün\n".encode(first) + "b.png,Grün\n".encode("cp1252"))
-        for old_run in (False, True):
-            with pytest.raises(UsageError, match=r"line 3: .* save it as UTF-8"):
-                read_text(mixed, old_run)
+    assert read_text(table(text)) == (text, "utf-8")
+    assert read_text(table(text.encode("cp1252"))) == (text, "cp1252")
+
+
+def test_a_file_that_is_no_text_is_refused(table):
+    with pytest.raises(UsageError, match="save it as UTF-8"):
+        read_text(table(b"\x89PNG\r\n\x1a\n" + bytes(range(256))))
 
 
 @pytest.mark.parametrize("separator", ",;\t")

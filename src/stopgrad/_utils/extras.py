@@ -8,8 +8,8 @@ from types import ModuleType
 from stopgrad.errors import MissingExtra
 
 
-def require(module: str, extra: str) -> ModuleType:
-    """Import an optional dependency; if it is missing, the error explains how to install the extra.
+def require(module: str, extra: str | None = None) -> ModuleType:
+    """Import an optional dependency; if it is missing, the error explains how to install it, or its extra.
 
     Raises:
         MissingExtra: if ``module`` cannot be found.
@@ -19,7 +19,9 @@ def require(module: str, extra: str) -> ModuleType:
     except ModuleNotFoundError as error:
         if error.name is not None and module.split(".")[0] != error.name.split(".")[0]:
             raise
-        raise MissingExtra(f"{module.split('.')[0]} is not installed: {install(extra)}") from error
+        name = module.split(".")[0]
+        command = install(extra) if extra else f"pip install {name}"
+        raise MissingExtra(f"{name} is not installed: {command}") from error
 
 
 def install(extra: str) -> str:

@@ -1,31 +1,25 @@
 """Turn the bytes of a user's file into text."""
 
+from stopgrad._utils.extras import require
 from stopgrad.errors import UsageError
 
-UNICODE = ("utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32", "utf-32-le", "utf-32-be")
+CODE_PAGE = "cp1252"
+"""What Excel's plain CSV has on a Western Windows. A few names are too little to tell code pages apart: given
+a free choice, the detector takes "forêt" or "5 µm" for another alphabet."""
+_UNICODE = ("utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32", "utf-32-le", "utf-32-be")
 
 
-def decode(content: bytes) -> str:
-    """Return the text of UTF-8, UTF-16 or UTF-32, with or without a byte order mark.
-
-    No other encoding is guessed, since a few short names do not show it: the bytes of the Turkish "ağaç" are
-    "aðaç" in Western Europe.
+def decode(content: bytes) -> tuple[str, str]:
+    """Return the text of Unicode or of the `CODE_PAGE`, and the name of its encoding.
 
     Raises:
-        UsageError: if it is no text, or not Unicode.
+        UsageError: if it is neither.
     """
-    encoding = None
-    if b"\0" in content:  # all other text is UTF-8, and need not wait for the import
-        import chardet
-
-        encoding = chardet.detect(content, include_encodings=UNICODE, no_match_encoding="utf-8")["encoding"]
+    found = require("chardet").detect(
+        content, max_bytes=len(content) + 1, include_encodings=(*_UNICODE, CODE_PAGE), compat_names=False
+    )
+    encoding = found["encoding"] or "utf-8"
     try:
-        return content.decode(encoding or "utf-8-sig")
-    except UnicodeDecodeError as error:
-        if b"\0" in content:
-            raise UsageError("not text; save it as UTF-8 (in Excel: CSV UTF-8)") from None
-        line = len(error.object[: error.end].splitlines())
-        raise UsageError(
-            f"line {line}: its encoding is not UTF-8, and the file does not say which letters it means; "
-            "save it as UTF-8 (in Excel: CSV UTF-8)"
-        ) from None
+        return content.decode(encoding), encoding
+    except UnicodeDecodeError:
+        raise UsageError("not text in a known encoding; save it as UTF-8 (in Excel: CSV UTF-8)") from None

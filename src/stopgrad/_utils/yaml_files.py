@@ -8,7 +8,6 @@ from typing import Any
 
 import yaml
 
-from stopgrad._utils.text_files import decode
 from stopgrad.errors import UsageError
 
 MOST_BYTES, MOST_VALUES, MOST_DEPTH = 2**18, 20_000, 32
@@ -48,34 +47,32 @@ def read_mapping(path: Path, called: str) -> dict[str, Any]:
         raise UsageError(f"{called}: {error.strerror}") from None
     if len(raw) > MOST_BYTES:
         raise UsageError(f"{called}: larger than {MOST_BYTES // 1024} KiB, so it is not a file of settings")
-    try:
-        text = decode(raw)
-    except UsageError:
-        raise UsageError(f"{called}: not YAML in UTF-8; save it as text in UTF-8") from None
-    content = parse_yaml(text, f"{called}:")
+    content = parse_yaml(raw, f"{called}:")
     if not isinstance(content, dict):
         raise UsageError(f"{called}: has no settings; write a mapping of names to values, as in name: value")
     return content
 
 
-def parse_yaml(text: str, called: str) -> Any:
+def parse_yaml(text: str | bytes, called: str) -> Any:
     """Return the value of a YAML text. The message of a `UsageError` begins with ``called``."""
     try:
         return copy.deepcopy(_parsed(text))
     except _Refused as error:
         raise UsageError(f"{called} {error.problem}") from None
+    except yaml.reader.ReaderError:
+        raise UsageError(f"{called} not YAML in UTF-8; save it as text in UTF-8") from None
     except (yaml.YAMLError, ValueError, LookupError) as error:  # the last two: a tag that does not fit
         mark, problem = getattr(error, "problem_mark", None), getattr(error, "problem", None) or ""
         line = f" in line {mark.line + 1}" if mark else ""
         hints = {"'\\t'": "; indent with spaces, not tabs", "escape": _BACKSLASH, "'`'": "; remove the ```"}
         hint = next((hint for sign, hint in hints.items() if sign in problem), "")
-        if not hint and "\xa0" in text:
+        if not hint and "\\xa0" in ascii(text):
             hint = "; replace its no-break spaces by plain ones"
         raise UsageError(f"{called} not YAML{line}{hint}") from None
 
 
 @lru_cache(maxsize=16)
-def _parsed(text: str) -> Any:
+def _parsed(text: str | bytes) -> Any:
     """The parser is slow, and a command reads the settings of its run many times."""
     loader = _Loader(text)
     if (root := loader.get_single_node()) is None:

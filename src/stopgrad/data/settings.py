@@ -111,8 +111,6 @@ class DataSettings(Reading):
     rules: Literal[1, 2, 3, 4, 5, 6] = 6
     """Version of the rules that find labels and splits. Runs of releases 0.1 to 0.5 have 1 to 5, so that
     they keep theirs. Any of the five settings above brings at least 3."""
-    guess_code_page: bool = False
-    """Runs of releases up to 0.6 go on reading tables that seem to be in cp1252."""
     split: str = "train"
     """Hugging Face: the split to train on."""
     subset: str | None = None

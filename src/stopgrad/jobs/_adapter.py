@@ -38,6 +38,7 @@ from stopgrad.errors import UsageError, unknown
 from stopgrad.evaluation.vector_files import Floats
 from stopgrad.jobs.images import all_images
 from stopgrad.jobs.inputs import Temporary
+from stopgrad.jobs.new_runs import write_report
 from stopgrad.runs._anonymous import anonymous_summary, without_folders
 from stopgrad.runs._packed import PackedRun
 from stopgrad.runs.loading import LoadedRun, load_run
@@ -174,7 +175,7 @@ class Adapter(TransformerMixin, BaseEstimator):
             summary = json.loads(folder.summary.read_bytes()) | {"run": str(path)}
             write_text(folder.summary, to_json(summary, indent=2) + "\n")
             links_for_home(folder, place)
-        jobs.new_runs.write_report(RunFolder(Path(path)))
+        write_report(RunFolder(Path(path)))
         return Path(path)
 
     @classmethod

@@ -194,7 +194,7 @@ def data_settings(loaded: LoadedRun, data: Data) -> DataSettings:
     _check_shape(loaded, changes)
     asked = own = loaded.settings.data
     if place := {key: changes.pop(key) for key in ("name", "dir", "opened") if key in changes}:
-        plain = DataSettings(name=own.name, workers=own.workers, guess_code_page=own.guess_code_page)
+        plain = DataSettings(name=own.name, workers=own.workers)
         asked = with_changes(plain, place).read_as(loaded.reading)
     if not place.keys() & {"name", "dir"}:
         loaded.whereabouts.check_images()

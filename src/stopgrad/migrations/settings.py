@@ -31,10 +31,12 @@ ADDED_TO_TILED: dict[int, dict[str, Any]] = {
     5: {"data": {"most_nodata": 1, "most_glass": 1, "pixel_size": 0, "label_boxes": False}}
 }
 ADDED_TO_SCENES: dict[int, dict[str, Any]] = {8: {"data": {"position_rules": 1}}}
-ADDED = {2: ADDED_IN_2, 3: ADDED_IN_3, 4: ADDED_IN_4, 7: {"data": {"guess_code_page": True}}}
+ADDED = {2: ADDED_IN_2, 3: ADDED_IN_3, 4: ADDED_IN_4}
+REMOVED_FROM_DATA = ("guess_code_page",)
+"""Settings of format 7 without which every run reads the same."""
 
 ONLY_FOR_OLD_RUNS = {
-    "rule", "data.rules", "data.decoder", "data.guess_code_page", "drop_registers",
+    "rule", "data.rules", "data.decoder", "drop_registers",
     "self_training.fast_decode", "data.position_rules",
 }  # fmt: skip
 """The reference of the settings leaves these out, and `OLD_INTERPOLATION`."""
@@ -85,6 +87,8 @@ def migrate_settings(settings: Mapping[str, Any], source: object) -> dict[str, A
             migrated = _completed(migrated, ADDED_TO_TILED.get(version, {}))
         if isinstance(data := migrated.get("data"), Mapping) and (data.get("tile") or data.get("objects")):
             migrated = _completed(migrated, ADDED_TO_SCENES.get(version, {}))
+    if isinstance(data := migrated.get("data"), Mapping):
+        migrated["data"] = {name: value for name, value in data.items() if name not in REMOVED_FROM_DATA}
     return migrated
 
 

@@ -5,6 +5,7 @@ from typing import Any
 
 from stopgrad.config.schema import RunSettings
 from stopgrad.methods.method import Method
+from stopgrad.migrations.settings import REMOVED_FROM_DATA
 
 MOVED = {
     "counterpart.predicted": "prediction.predicted",
@@ -63,9 +64,13 @@ def upgraded(content: dict[str, Any], version: int) -> dict[str, Any]:
         if spec.get("function") in _OF_THE_TABLE and settings and "work" not in settings:
             settings["recipe"] = {"one-core": "one-core-0.5"}.get(settings["recipe"], settings["recipe"])
         data = settings.get("data") if isinstance(settings, dict) else None
-        if isinstance(data, dict) and data.get("name") == "folder":
+        if not isinstance(data, dict):
+            continue
+        for name in REMOVED_FROM_DATA:
+            data.pop(name, None)
+        if data.get("name") == "folder":
             data.setdefault("rules", 2)  # the splits that folders had before this setting
-        elif isinstance(data, dict) and data.get("rules") in (3, 4, 5):
+        elif data.get("rules") in (3, 4, 5):
             del data["rules"]  # later rules divide the standard data sets in the same way
     with suppress(ValueError):  # it has a setting that this version lacks, so no experiment asks for it
         content["spec"] = _completed(spec)

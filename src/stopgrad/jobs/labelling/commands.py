@@ -13,7 +13,7 @@ from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.labelling.improving import next_run
 from stopgrad.jobs.labelling.labelling import Labelling
 
-_NOT_REPEATED = {"name", "dir", "labels", "rules", "guess_code_page", "position_rules", "opened"}
+_NOT_REPEATED = {"name", "dir", "labels", "rules", "position_rules", "opened"}
 """The data settings of a run that the command for a new run leaves out, or gives in another way."""
 
 

@@ -177,7 +177,7 @@ def _check(out: Path, counts: Sequence[int], labels: LabelsLike) -> None:
     if min(counts) < 0 or not sum(counts):
         raise UsageError("--suggest: ask for at least one image")
     try:
-        sheet = Sheet.read(out, guess_code_page=True)  # only its form counts here
+        sheet = Sheet.read(out)
     except UsageError as error:
         raise UsageError(f"{out}: {error}") from error
     if sheet is None:

@@ -118,7 +118,7 @@ def as_begun(settings: "RunSettings", kept: Path | None) -> "RunSettings":
     if kept is None or not RunFolder(kept).config.exists():
         return settings
     before = validate(read_yaml(RunFolder(kept).config))
-    data = settings.data.but(rules=before.data.rules, guess_code_page=before.data.guess_code_page)
+    data = settings.data.but(rules=before.data.rules)
     return settings.but(data=data, **{name: getattr(before, name) for name in (*automatic, *ONLY_SPEED)})
 
 

@@ -104,7 +104,7 @@ def _by_gdal(path: Path, name: str | None) -> Layer:
 
 def _of_geojson(file: Place, scenes_are_mapped: bool, settings: DataSettings) -> Layer:
     """Read GeoJSON. GDAL would refuse QuPath's lists of features, and take its pixels for degrees."""
-    shapely, (text, _) = require("shapely", "geo"), read_text(file, settings.guess_code_page)
+    shapely, (text, _) = require("shapely", "geo"), read_text(file)
     try:
         content = json.loads(text)
         features = list(features_of(content))

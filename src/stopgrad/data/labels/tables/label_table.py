@@ -11,6 +11,7 @@ from functools import partial
 from itertools import chain, islice
 
 from stopgrad._utils.paths import printable
+from stopgrad._utils.text_files import CODE_PAGE
 from stopgrad.data.decoding.decode import SUFFIXES
 from stopgrad.data.files.blobs import Texts
 from stopgrad.data.files.caches.space import tables_folder
@@ -167,12 +168,14 @@ class _Reader:
             return self._add_layer(table, file, self.names.tiles, label)
         if (sheets := read_sheets(file)) is not None:
             return self._add_workbook(table, sheets)
-        text, guessed = read_text(file, self.settings.guess_code_page)
+        text, encoding = read_text(file)
         text, classes = without_classes(text)
         table.classes |= classes
         export = read_export(file.name, text, self.settings, self.names.knows)
         notes = self._add_export(table, export) if export else self._add_rows(table, partial(rows_of, text))
-        return [*notes, f"read as {guessed}; if names look wrong, save it as UTF-8"] if guessed else notes
+        if encoding == CODE_PAGE:
+            return [*notes, "read as Western European text; if letters look wrong, save it as CSV UTF-8"]
+        return notes
 
     def _add_table(self, table: LabelTable, rows: Callable[[], Iterator[Row]]) -> list[str]:
         """Add rows that may be the export of a labelling tool."""

@@ -37,7 +37,7 @@ class Sheet:
     separator: str | None = ","
 
     @classmethod
-    def read(cls, place: Place, guess_code_page: bool = False) -> "Sheet | None":
+    def read(cls, place: Place) -> "Sheet | None":
         """Read a file, which need not exist; None if it has another form."""
         if is_folder(place) or place.suffix.lower() in OF_MAPS:
             return None
@@ -46,7 +46,7 @@ class Sheet:
         try:
             if (sheets := read_sheets(place)) is not None:
                 return next(filter(None, map(cls.of_rows, sheets.values())), None)
-            text = read_text(place, guess_code_page)[0]
+            text = read_text(place)[0]
             if text.startswith(CLASSES) or re.match(r"\s*\[\s*\{", text):
                 return None
             if is_json(text):

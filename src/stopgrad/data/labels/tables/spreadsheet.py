@@ -15,7 +15,6 @@ from stopgrad._utils.text_files import decode
 from stopgrad.data.files.storage import Place
 from stopgrad.data.labels.tools.label_studio import flattened
 from stopgrad.errors import UsageError
-from stopgrad.migrations.code_pages import western_text
 
 Row = tuple[int, list[str]]
 """The number of a line, and its cells."""
@@ -66,20 +65,10 @@ def read_bytes(path: Place) -> bytes:
         raise UsageError(error.strerror or str(error)) from error
 
 
-def read_text(path: Place, guess_code_page: bool = False) -> tuple[str, str | None]:
-    """Return the text of a file, and its encoding if that was guessed, as it is for runs of earlier releases.
-
-    Raises:
-        UsageError: if the file cannot be read, is not text, or its letters are uncertain.
-    """
-    content = read_bytes(path)
-    try:
-        text, guessed = decode(content), None
-    except UsageError:
-        if not guess_code_page or (western := western_text(content)) is None:
-            raise
-        text, guessed = western, "cp1252"
-    return text.replace("\ufeff", "").replace("\0", "").rstrip("\x1a"), guessed
+def read_text(path: Place) -> tuple[str, str]:
+    """Return the text of a file, and its encoding; `UsageError` if it cannot be read, or is not text."""
+    text, encoding = decode(read_bytes(path))
+    return text.replace("\ufeff", "").replace("\0", "").rstrip("\x1a"), encoding
 
 
 def is_json(text: str) -> bool:

@@ -52,7 +52,7 @@ def earlier_classes(place: Place) -> set[str]:
 def _has_answers(place: Path, settings: DataSettings) -> bool:
     """Whether a table has the column ``asked``, as the page and --suggest write it."""
     with suppress(UsageError):  # reading the table says what is wrong, with its name
-        sheet = Sheet.read(place, settings.guess_code_page)
+        sheet = Sheet.read(place)
         return sheet is not None and "asked" in sheet.headings
     return False
 

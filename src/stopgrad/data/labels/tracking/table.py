@@ -411,11 +411,7 @@ class Table:
         settings, contents = self.settings, self._scope.contents
         if heading(settings.label or "label") != "label" or heading(settings.image or "id") != "id":
             return None
-        sheet = (
-            Sheet.of_rows(self._given.rows())
-            if self._given
-            else Sheet.read(self.place, settings.guess_code_page)
-        )
+        sheet = Sheet.of_rows(self._given.rows()) if self._given else Sheet.read(self.place)
         if sheet is None or "asked" in sheet.headings or self._of_refit or is_answered:
             return sheet
         if not self._scope.writing:

@@ -35,7 +35,7 @@ def json_in(file: Path) -> Any:
     if file.suffix.lower() != ".gz":
         return json.loads(read_text(file)[0])
     try:
-        return json.loads(decode(gzip.decompress(read_bytes(file))))
+        return json.loads(decode(gzip.decompress(read_bytes(file)))[0])
     except (gzip.BadGzipFile, EOFError, zlib.error) as error:
         raise UsageError(f"cannot be unpacked: {error}") from error
 
