@@ -162,6 +162,7 @@ def test_utf_16_without_a_mark_may_begin_in_any_alphabet(encoding, text, table):
 def test_a_letter_at_the_end_of_a_long_table_counts(table):
     text = "id,label\n" + "a.png,x\n" * 30_000 + "b.png,Grün\n"
     assert read_text(table(text)) == (text, "utf-8")
+    assert read_text(table(text[:17])) == ("id,label\na.png,x\n", "ascii")
     assert read_text(table(text.encode("cp1252"))) == (text, "cp1252")
 
 

@@ -16,7 +16,10 @@ def decode(content: bytes) -> tuple[str, str]:
         UsageError: if it is neither.
     """
     found = require("chardet").detect(
-        content, max_bytes=len(content) + 1, include_encodings=(*_UNICODE, CODE_PAGE), compat_names=False
+        content,
+        max_bytes=len(content) + 1,
+        include_encodings=("ascii", *_UNICODE, CODE_PAGE),
+        compat_names=False,
     )
     encoding = found["encoding"] or "utf-8"
     try:
