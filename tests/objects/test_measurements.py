@@ -75,3 +75,33 @@ def test_a_few_objects_may_lack_a_row():
 def test_a_table_that_does_not_fit(head, line, keys, says):
     with pytest.raises(UsageError, match=rf"--measurements own\.csv: .*{says}"):
         read(head, line, keys)
+
+
+def test_another_classifiers_guesses_are_no_measurements():
+    head = "file,object,p_red,Class probability,prediction,pH,probe_mean"
+    assert read(head, "{f},{n},{n},{n},{n},{n},{n}").names == ["pH", "probe_mean"]
+
+
+def imagejs(keys, shuffled=False):
+    write_study(2)
+    rows = [
+        (at, f"{file}.png:00{number}-0040", 100 * int(file[1]) + number, CENTRES[number - 1][0])
+        for at, (file, number) in enumerate(keys, 1)
+    ]
+    rows.append((len(rows) + 1, "Mean", 3, 3))
+    write_rows("Results.csv", [(" ", "Label", "Area", "X"), *(rows[::-1] if shuffled else rows)])
+    return read_measurements(Path("Results.csv"), found("masks").images.store)
+
+
+@pytest.mark.parametrize("shuffled", [False, True])
+def test_imagejs_results_follow_the_objects_of_each_image(shuffled):
+    table = imagejs(KEYS, shuffled)
+    assert table.names == ["Area"]
+    assert table.values[:, 0].tolist() == [*range(1, 13), *range(101, 113)]
+
+
+def test_imagejs_results_with_a_lost_row_or_in_another_order_are_refused():
+    with pytest.raises(UsageError, match="11 rows for the 12 objects of f0"):
+        imagejs(KEYS[1:])
+    with pytest.raises(UsageError, match="'X' does not say where"):
+        imagejs([KEYS[at] for at in np.random.default_rng(0).permutation(24)])

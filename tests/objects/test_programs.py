@@ -117,6 +117,7 @@ def test_imagejs_boxes_begin_at_bx_and_by():
 def test_imagej_measures_in_the_unit_and_from_the_origin_of_the_image():
     as_tiff(PROGRAMS / "imagej/f0.tif")
     assert boxes(theirs("imagej/microns.csv")) == POINTS
+    assert "in the unit of each image, as ImageJ measures" in notes(theirs("imagej/microns.csv"))
     assert boxes(theirs("imagej/boxes.csv")) == BOXES  # measured before the scale was set
 
 

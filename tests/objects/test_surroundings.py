@@ -70,6 +70,27 @@ def test_a_stray_label_does_not_make_a_field_mixed():
     assert surroundings.in_mixed_fields(classes, fields).tolist() == [False] * 10 + [True] * 2
 
 
+def sparsely_labelled(mixed, strays):
+    """Return which labels count as mixed: two in each of 100 fields, and then one in each of 100."""
+    random, fields = np.random.default_rng(0), np.r_[np.repeat(np.arange(100), 2), 100 + np.arange(100)]
+    classes = np.where(random.random(200)[fields] < mixed, random.integers(0, 2, 300), fields % 2)
+    return surroundings.in_mixed_fields(classes ^ (random.random(300) < strays), fields)
+
+
+def test_single_labels_count_where_fields_mix_as_a_rule():
+    assert sparsely_labelled(mixed=0.7, strays=0).all()
+
+
+@pytest.mark.parametrize(("mixed", "strays"), [(0, 0), (0, 0.1), (0.25, 0.02)])
+def test_they_do_not_on_a_plate_with_stray_labels_or_some_mixed_wells(mixed, strays):
+    assert not sparsely_labelled(mixed, strays)[200:].any()
+
+
+def test_many_labels_in_mixed_wells_do_not_speak_for_single_ones_in_others():
+    fields = np.r_[np.repeat(np.arange(30), 10), 30 + np.arange(50)]
+    assert surroundings.in_mixed_fields(np.arange(350) % 2, fields).tolist() == [True] * 300 + [False] * 50
+
+
 def test_patches_within_fields_speak_for_them():
     assert simulated(lambda *_: np.arange(40) // 20, 1.5)[0].shows_help
 

@@ -42,9 +42,13 @@ class SurroundingsEvidence(NamedTuple):
         >>> tuple(SurroundingsEvidence(*one).shows_help for one in ((4, 0), (5, 0), (12, 6)))
         (False, True, False)
         """
-        from scipy.special import bdtrc  # here, because it would delay every command
+        return self.helps >= FEWEST and _are_more_than(0.5, self.helps, sum(self))
 
-        return self.helps >= FEWEST and bool(bdtrc(self.helps - 1, sum(self), 0.5) <= CHANCE)
+
+def _are_more_than(share: float, hits: int, trials: int) -> bool:
+    from scipy.special import bdtrc  # here, because it would delay every command
+
+    return hits > 0 and bool(bdtrc(hits - 1, trials, share) <= CHANCE)
 
 
 def nearest_objects(middles: NDArray[np.float64], fields: Ints, rows: Ints) -> Ints:
@@ -71,11 +75,21 @@ def with_surroundings(own: Tensor, vectors: Tensor, near: Ints) -> Tensor:
 
 
 def in_mixed_fields(classes: Ints, fields: Ints) -> Mask:
-    """Return which of the labels (L,) are in a mixed field."""
+    """Return which of the labels (L,) are in a mixed field.
+
+    A field with only a few labels can hardly show that it is mixed. Such fields are judged together, by how
+    often two labels of one field differ.
+    """
     field = np.unique(fields, return_inverse=True)[1]
     counts = np.zeros((field.max(initial=0) + 1, classes.max(initial=0) + 1))
     np.add.at(counts, (field, classes), 1)
-    return np.asarray(counts.max(1) <= MIXED * counts.sum(1))[field]
+    labels = counts.sum(1)
+    is_mixed, has_few = counts.max(1) <= MIXED * labels, labels < FEWEST
+    paired = counts[has_few & (labels > 1)]
+    differing = 1 - (paired * (paired - 1)).sum(1) / (paired.sum(1) * (paired.sum(1) - 1))
+    if _are_more_than(1 - MIXED, round(differing.sum()), len(paired)):
+        is_mixed |= has_few
+    return np.asarray(is_mixed)[field]
 
 
 def evidence_of(own: Tensor, wide: Tensor, classes: Ints, is_mixed: Mask) -> SurroundingsEvidence:

@@ -130,7 +130,7 @@ def _other_shapes(marks: Mapping[int, Marks], scenes: Scenes) -> list[str]:
 
 
 def _notes(marks: Mapping[int, Marks], used: Mapping[int, Outlines], scenes: Scenes) -> list[str]:
-    name, notes = scenes.files.name, _other_shapes(marks, scenes)
+    name, notes = scenes.files.name, [*sorted(scenes.units), *_other_shapes(marks, scenes)]
     found = {scene: own.outlines for scene, own in marks.items()}
     kinds = {
         "not found in --objects": [at for at in scenes.grounds if at not in found],

@@ -5,6 +5,7 @@ Shapes: N objects, M measurements.
 
 import hashlib
 import re
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from itertools import chain, islice
 from pathlib import Path
@@ -20,6 +21,7 @@ from stopgrad.data.labels.shapes.positions import is_number
 from stopgrad.data.labels.tables.spreadsheet import LOOKED_AT, TITLES, Row, read_text, rows_of
 from stopgrad.data.labels.tables.table_columns import OBJECT_IDS, heading
 from stopgrad.data.labels.tables.workbook import read_sheets
+from stopgrad.data.objects.formats.tables import SUMMARY, image_in
 from stopgrad.data.objects.outlines import own_id
 from stopgrad.data.objects.store import Objects
 from stopgrad.data.usual_names import counted, some, words
@@ -51,6 +53,10 @@ _ABOUT_THE_STUDY = {
     "frame",
 }  # fmt: skip
 """With such a word in its heading, a column says where an object is from, not what it is like."""
+_GUESS = re.compile(
+    r"^p[_(]|(^|[\W_])(prob|proba|probabilit(y|ies)|pred|predicted|prediction)([\W_]|$)", re.I
+)
+"""The heading of what another classifier has made of an object. It may have learned the very labels."""
 _ACROSS = re.compile(r"(location|areashape)?(x|xm|centerx|centroidx|centroid1)(µm|px)?")
 _NO_VALUE = EMPTY | {"inf", "-inf", "infinity", "-infinity", "none", "#div/0!"}
 
@@ -88,6 +94,8 @@ def read_measurements(file: Path, objects: Objects) -> Measurements:
 
 def _read(rows: Iterator[Row], objects: Objects) -> Measurements:
     header, body = _header(rows)
+    if _is_imagejs(header, body):
+        header, body = ["object", "file", *header[2:]], _numbered(body, objects)
     keys, lines = list(map(heading, header)), [line for line, _ in body]
     columns = [[cells[at] if at < len(cells) else "" for _, cells in body] for at in range(len(header))]
     numbered = next(keys.index(key) for key in _IDS if key in keys)
@@ -98,8 +106,8 @@ def _read(rows: Iterator[Row], objects: Objects) -> Measurements:
     for at, title in enumerate(header):
         if at in (named, numbered) or not title:
             continue
-        is_about_object = (_PLACES | _ABOUT_THE_STUDY).isdisjoint(words(title)) and not re.fullmatch(
-            r"(number)?(image|object)number", keys[at]
+        is_about_object = (_PLACES | _ABOUT_THE_STUDY).isdisjoint(words(title)) and not (
+            _GUESS.search(title) or re.fullmatch(r"(number)?(image|object)number", keys[at])
         )
         if not is_about_object and not _ACROSS.fullmatch(keys[at]):
             left_out.append(title)
@@ -140,6 +148,40 @@ def _header(rows: Iterator[Row]) -> tuple[list[str], list[Row]]:
                     )
             return header, body
     raise UsageError("has no column 'object' with each object's number, as in the table of classes; add one")
+
+
+def _is_imagejs(header: list[str], body: list[Row]) -> bool:
+    """Whether the rows are numbered, and only ``Label`` says what they are about: the image and the ROI."""
+    keys = list(map(heading, header))
+    if keys[:2] not in (["", "label"], ["x", "label"]) or not set(_IDS).isdisjoint(keys[2:]):
+        return False
+    return all(len(cells) > 1 and cells[0].isdecimal() and not is_number(cells[1]) for _, cells in body)
+
+
+def _numbered(body: list[Row], objects: Objects) -> list[Row]:
+    """Begin each of ImageJ's rows with the number of its object, and its image.
+
+    ImageJ numbers the rows through all images. Unless the objects have these numbers, they are in this order.
+    """
+    body = sorted((row for row in body if row[1][1] not in SUMMARY), key=lambda row: int(row[1][0]))
+    files, numbers = [image_in(cells[1], objects.scenes) for _, cells in body], [own[0] for _, own in body]
+    line_of = dict(zip(files, (line for line, _ in body), strict=True))
+    scene_of = dict(zip(line_of, objects.scenes.names.rows([*line_of], [*line_of.values()]), strict=True))
+    scenes, seen = [scene_of[file] for file in files], Counter[int]()
+    has = set(zip(objects.scene.tolist(), objects.own_ids, strict=True))
+    counts, rows = Counter(objects.scene.tolist()), Counter(scenes)
+    if any(
+        scene in counts and (scene, number) not in has for scene, number in zip(scenes, numbers, strict=True)
+    ):
+        if wrong := [scene for scene in counts if rows[scene] not in (0, counts[scene])]:
+            raise UsageError(
+                f"has {counted(rows[wrong[0]], 'row')} for the {counted(counts[wrong[0]], 'object')} of "
+                f"{objects.files.name(wrong[0])}; measure each once, or add a column 'object'"
+            )
+        for at, scene in enumerate(scenes):
+            seen[scene] += 1
+            numbers[at] = str(seen[scene])
+    return [(line, [numbers[at], files[at], *cells[2:]]) for at, (line, cells) in enumerate(body)]
 
 
 def _of_files(columns: Sequence[Sequence[str]], numbered: int, objects: Objects) -> int:

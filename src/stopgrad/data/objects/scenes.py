@@ -95,7 +95,8 @@ class Scenes:
 
     ``sources`` are the files of the objects below ``place``, each with its scene or a negative number.
     ``unknown`` collects the names that `rows` has not found, and ``misread`` the words of `as_before`.
-    ``turned`` has the `Marks.orientation` of each scene, once they are read.
+    ``turned`` has the `Marks.orientation` of each scene, once they are read, and ``units`` says how the
+    positions in tables were understood.
     """
 
     files: Files
@@ -108,6 +109,7 @@ class Scenes:
     unknown: list[str] = field(default_factory=list)
     misread: set[str] = field(default_factory=set)
     turned: dict[int, int] = field(default_factory=dict)
+    units: set[str] = field(default_factory=set)
     _known: dict[Hashable, Any] = field(default_factory=dict)
 
     @cached_property

@@ -47,7 +47,7 @@ _TIMES, _SLICES = (
 _OF_CELLPROFILER = ("locationcenterz", "areashapecenterz")
 _NUMBER, _SHAPE, _TYPE = "imagenumber", "shapetype", "objecttype"
 _SUFFIX = re.compile(r"\.(tiff?|png|jpe?g|czi|nd2|lif)\b", re.IGNORECASE)
-_SUMMARY = ("Mean", "SD", "Min", "Max")
+SUMMARY = ("Mean", "SD", "Min", "Max")
 """The labels of the rows that ImageJ's "Summarize" adds."""
 Cells = dict[str, list[str]]
 
@@ -73,7 +73,7 @@ def read(file: Path, scenes: Scenes, scene: int) -> dict[int, Marks]:
     ]:
         raise UsageError(f"line {nameless[0]}: names no image; repeat the file in each row")
     if program == IMAGEJ:
-        owners[np.isin(cells.get("label", [""] * len(lines)), _SUMMARY)] = -1
+        owners[np.isin(cells.get("label", [""] * len(lines)), SUMMARY)] = -1
     why_not = _why_not(cells, is_placed, scenes)
     members, left_out = defaultdict[int, list[int]](list), defaultdict[int, list[str]](list)
     for at in np.flatnonzero(owners >= 0).tolist():
@@ -84,7 +84,9 @@ def read(file: Path, scenes: Scenes, scene: int) -> dict[int, Marks]:
     if used:
         positions = positions._replace(system=scenes.settings.label_crs or positions.system)
         numbers = {role: [cells[role][at] for at in used] for role in positions.places}
-        shapes, _ = read_shapes(positions, numbers, owners[used].tolist(), [lines[at] for at in used], scenes)
+        of_rows = owners[used].tolist(), [lines[at] for at in used]
+        shapes, unit = read_shapes(positions, numbers, *of_rows, scenes)
+        scenes.units.add(unit)
         names = _ids(cells, used, owners, program) or _counted(members, used, is_placed, scenes)
         for name, shape in zip(names, shapes, strict=True):
             found[shape.scene].append((name, _geometry(shape, scenes.grounds[shape.scene])))
@@ -163,17 +165,17 @@ def _owners(
         if scene < 0:
             raise UsageError(f"no column names the images; add a column 'file'; columns: {some(header, 12)}")
         return np.full(len(lines), scene)
-    plain = {name: _image_in(name, scenes) for name in dict.fromkeys(names)}
+    plain = {name: image_in(name, scenes) for name in dict.fromkeys(names)}
     line_of = {
         plain[name]: line
         for name, line in zip(names, lines, strict=True)
-        if name not in _SUMMARY or scenes.names.knows(name)
+        if name not in SUMMARY or scenes.names.knows(name)
     }
     row_of = dict(zip(line_of, scenes.rows(list(line_of), list(line_of.values())), strict=True))
     return np.array([row_of.get(plain[name], -1) for name in names], np.int64)
 
 
-def _image_in(cell: str, scenes: Scenes) -> str:
+def image_in(cell: str, scenes: Scenes) -> str:
     """Return a cell without what ImageJ adds for a ROI, a slice or a channel, and QuPath for a series."""
     match = re.fullmatch(r"(?:Mask of |C\d+-)?(.+?)(?:(?<!^.):.*| - .*| \((?:red|green|blue)\))?", cell)
     if not match or match[1] == cell or scenes.names.knows(cell) or not scenes.names.knows(match[1]):
@@ -267,7 +269,7 @@ def _of_files(header: list[str], rows: list[Row], scenes: Scenes, taken: Iterabl
     for at in set(range(len(header))) - set(taken):
         cells, key = {own[at] for _, own in rows if at < len(own)}, heading(header[at])
         if key == "label" or key in usual:
-            cells = {_image_in(cell, scenes) for cell in cells}
+            cells = {image_in(cell, scenes) for cell in cells}
         known = list(filter(scenes.names.knows, cells))
         is_usual = key in usual or key.startswith(("filename", "imagefilename"))
         is_usual |= key == "label" and any(
