@@ -251,6 +251,12 @@ def test_a_folder_that_changes_meanwhile_stops_the_sweep(made_up, photos, monkey
     assert len(made_up) == 1
 
 
+def test_a_folder_behind_a_link_has_not_changed(made_up, photos):
+    Path("link").symlink_to(photos.resolve(), target_is_directory=True)
+    on(Path("link"), seeds=2, jobs=1)
+    assert len(made_up) == 2
+
+
 def test_failed_and_diverged_trials_flatter_no_mean(stopgrad, made_up):
     ended = stopgrad("sweep", "--method", "byol", "simsiam", "raft", "--seeds", 2, "--json")
     _, simsiam, raft, _ = ended.json["rows"]

@@ -10,7 +10,7 @@ import os
 from collections.abc import Hashable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -74,8 +74,11 @@ def index_folder(root: Place, workers: int | None = None, every: bool = False) -
     if isinstance(root, Path) and not os.path.isdir(root):  # unlike root.is_dir(), it accepts any name
         raise no_folder(root)
     key, kept = str(resolved(root)), kept_by_command()
-    if (key, every) in kept:
-        return kept[key, every]
+    index: FolderIndex | None
+    if (index := kept.get((key, every))) is not None:
+        if index.store.root != root:  # one of the two is a link, and stamps hold the path as it was named
+            return replace(index, store=Files(root, index.store.paths, listing=index.store.listing))
+        return index
     listing = None
     if isinstance(root, Path):
         files, skipped, tables = list_files(root, every)
