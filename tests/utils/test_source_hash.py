@@ -7,7 +7,7 @@ import os
 import subprocess
 import sys
 import threading
-from functools import partial
+from functools import partial, singledispatch
 
 import numpy as np
 import pytest
@@ -267,3 +267,20 @@ def test_an_installed_package_counts_by_its_files_which_are_not_parsed(tmp_path,
         del sys.modules["own_library"]
     assert hashes[0] == hashes[1]
     assert len(set(hashes)) == 3
+
+
+def test_the_cases_of_a_dispatching_function_count():
+    def made(gain):
+        scaled = singledispatch(lambda z: z)
+        scaled.register(torch.Tensor, lambda z: gain * z)
+        return source_hash(scaled)
+
+    assert made(2.0) == made(2.0) != made(3.0)
+
+
+@pytest.mark.filterwarnings("ignore:`torch.jit")
+def test_the_code_of_a_traced_module_counts():
+    def made(slope):
+        return source_hash(torch.jit.trace(nn.Sequential(nn.LeakyReLU(slope)), torch.zeros(1)))
+
+    assert made(0.1) == made(0.1) != made(0.2)

@@ -134,6 +134,8 @@ class _Reader:
         elif _is_decorated(value):  # the decorator's arguments count, but not its caches
             cells = _cells(value) if isinstance(value, FunctionType) else []
             yield self.text((value.__wrapped__, [one for one in cells if isinstance(one, float | int)]))
+            if cases := getattr(value, "registry", None):  # of singledispatch
+                yield self.text(dict(cases))
         elif isinstance(value, torch.jit.ScriptFunction):
             yield str(value.code)
         elif isinstance(value, FunctionType):
@@ -172,6 +174,9 @@ class _Reader:
         hooks = [*module._forward_pre_hooks.values(), *module._forward_hooks.values()]
         hooks += [*module._backward_pre_hooks.values(), *module._backward_hooks.values()]
         own = {name: one for name, one in vars(module).items() if name not in OF_EVERY_MODULE}
+        if isinstance(module, torch.jit.ScriptModule) and hasattr(module, "code"):
+            code, constants = module.code_with_constants
+            yield from (code, self.text(dict(constants.const_mapping)))
         yield self.text((type(module), shapes, list(module._modules.items()), hooks, own))
 
 

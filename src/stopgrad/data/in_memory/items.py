@@ -166,8 +166,18 @@ def _unpacked(item: Any, column: str | None) -> tuple[Any, Any]:
     if isinstance(item, Mapping):
         return item[_chosen(list(item), with_images(item), column)], item.get("label")
     if isinstance(item, tuple | list):
-        return item[0], item[1] if len(item) > 1 else None
+        return item[0], label_among(item[1:])
     return item, None
+
+
+def label_among(entries: Sequence[Any]) -> Any:
+    """Return the label among what follows an item's image. A mask may come before it.
+
+    >>> label_among([np.zeros((4, 4)), 3]), label_among([3, np.zeros((4, 4))]), label_among([])
+    (3, 3, None)
+    """
+    flat = [one for one in entries if getattr(one, "ndim", 0) < 2 and not hasattr(one, "getbands")]
+    return next(iter(flat or entries), None)
 
 
 def _opened_by_datasets(path: str | None) -> str | bytes | None:

@@ -11,7 +11,7 @@ from torch import Tensor
 from torch.utils.data import IterableDataset
 
 from stopgrad._utils.caller import generators_kept, seed_generators
-from stopgrad.data.in_memory.items import columns_of, is_a
+from stopgrad.data.in_memory.items import columns_of, is_a, label_among
 
 TRIED = 4
 """So many items are read so many times, to see whether they change."""
@@ -38,6 +38,8 @@ def views_in(item: Any) -> tuple[list[Any], Any]:
     [(2, 7), (2, 7), (1, 7), (2, 7)]
     >>> views_in((31, [view, view], 7))[1]  # with its position first, as in solo-learn
     7
+    >>> views_in((view, np.zeros((2, 2)), 7))[1]  # after a mask
+    7
     """
     if isinstance(item, Mapping):
         inputs = [value for key, value in item.items() if key != "label" and views_in([value])[0]]
@@ -52,7 +54,7 @@ def views_in(item: Any) -> tuple[list[Any], Any]:
         not isinstance(first, list | tuple) and rest and is_input(rest[0]) and _form(rest[0]) == _form(first)
     ):
         views.append(rest.pop(0))
-    return views, rest[0] if rest else None
+    return views, label_among(rest)
 
 
 @dataclass(frozen=True, eq=False)
