@@ -168,8 +168,9 @@ def test_kept_vectors_are_those_of_later_passes(study):
 
 def test_points_on_five_channels(tmp_path, monkeypatch):
     Path("fields").mkdir()
+    random = np.random.default_rng(0)  # with equal noise, objects in the same place would be near copies
     for name in (f"f{number}" for number in range(4)):
-        values = np.random.default_rng(0).random((5, 90, 120), np.float32)
+        values = random.random((5, 90, 120), np.float32)
         values[4] = field(name)[..., 0] / 100
         tifffile.imwrite(f"fields/{name}.tif", values, metadata={"axes": "CYX"}, photometric="minisblack")
     rows = [(f"f{number}.tif", x, y) for number in range(4) for x, y in CENTRES]
@@ -183,8 +184,9 @@ def test_points_on_five_channels(tmp_path, monkeypatch):
         (*row, truth({"file": row[0], "x": row[1], "y": row[2], "width": 0, "height": 0})) for row in rows
     ]
     table = write_rows("l.csv", [("file", "x", "y", "label"), *labels[:12]])
-    sg.classify("run", "all.csv", labels=table, surroundings=True, quiet=True)  # so the blocks' vectors count
-    assert [row["class"] for row in read_rows("all.csv")] == [row[3] for row in labels]
+    for surroundings in (None, True):  # the blocks' vectors count only in the second
+        sg.classify("run", "all.csv", labels=table, surroundings=surroundings, quiet=True)
+        assert [row["class"] for row in read_rows("all.csv")] == [row[3] for row in labels]
 
 
 def test_a_damaged_field_is_skipped(study):
