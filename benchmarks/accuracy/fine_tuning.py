@@ -144,7 +144,7 @@ def run(data: Path, network: str, images: int, change: Change) -> str:
             )
         for _ in trainer.steps():
             pass
-    found = probe_encoders([session.learner.encoder], session.embedder, dataset, settings.evaluation)[0]
+    found = probe_encoders([session.learner.encoder], session.embedder, dataset, settings.evaluation)[0][0]
     assert found is not None
     hits = torch.cat([found.val_hits(dataset, settings.evaluation), found.hits])
     return "".join(map(str, hits.int().tolist()))

@@ -16,12 +16,12 @@ from torch.nn.functional import cross_entropy, one_hot
 
 import stopgrad as sg
 from benchmarks.harness import machine, markdown, options, save
-from stopgrad.adaptation.labels import fit_labels
 from stopgrad.classifiers.held_out import solve_classes, space_for
 from stopgrad.classifiers.labels import Labels
 from stopgrad.classifiers.model import lead
 from stopgrad.classifiers.ridge import in_turns
 from stopgrad.classifiers.space import Space
+from stopgrad.migrations.stretches import fit_labels
 from stopgrad.networks.adapted import Adapted
 
 LABELS, DRAWS, ADDED = 2000, 2, 0.5

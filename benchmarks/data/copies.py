@@ -15,7 +15,7 @@ from torch.nn.functional import adaptive_avg_pool2d
 
 from benchmarks.harness import markdown, options, save
 from stopgrad.data.sources import ArrayPart, DataSettings, load_dataset
-from stopgrad.evaluation.copies import count_copies
+from stopgrad.evaluation.copies import find_copies
 
 SIDE, COPIES = 64, 200
 
@@ -35,7 +35,7 @@ CHANGES = {
 
 def found(images, train):
     vectors = (adaptive_avg_pool2d(x.float(), 32).flatten(1) for x in (images, train.images))
-    return f"{sum(count_copies(ArrayPart(images, None, []), train, *vectors))} of {len(images)}"
+    return f"{int(sum(find_copies(ArrayPart(images, None, []), train, *vectors)).sum())} of {len(images)}"
 
 
 def main():

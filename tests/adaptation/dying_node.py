@@ -11,7 +11,7 @@ from itertools import count
 from pathlib import Path
 
 from stopgrad import jobs
-from stopgrad.adaptation import choice, features, framing, labels, plan, sources, stream
+from stopgrad.adaptation import choice, features, framing, plan, sources, stream
 from stopgrad.embedding import compute
 from stopgrad.networks import patches
 
@@ -37,7 +37,6 @@ if __name__ == "__main__":
     stream.SECONDS = compute.SECONDS = 0
     compute.batch_size = lambda _: 9
     patches.DRAWN, sources.LOOKED_AT, framing.LOOKED_AT = 4000, 24, 24  # as in conftest.py
-    labels.STRETCHES = (labels.USUAL, labels.NONE)
     choice.wins = lambda *_: False
     jobs.new_runs.write_report = lambda _: None
     stream.Stream._compute = dying(stream.Stream._compute, "adapt", node)

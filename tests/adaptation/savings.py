@@ -2,7 +2,7 @@
 
 import os
 
-from stopgrad.adaptation import labels, results
+from stopgrad.adaptation import results
 from stopgrad.data.decoding.decode import read_image
 from stopgrad.data.sample import ViewSample
 from stopgrad.jobs import new_runs
@@ -35,7 +35,6 @@ def take(patch, *steps):
 
 def stretch_quickly(patch):
     """Let labels choose only between the usual stretch and none. `test_labels.py` compares all of them."""
-    patch.setattr(labels, "STRETCHES", (labels.USUAL, labels.NONE))
 
 
 def batch_quickly(patch):

@@ -41,7 +41,7 @@ def test_variety_counts_directions(directions):
 def test_the_rule_sees_where_the_images_have_something(rows, columns, layers, symmetries):
     pixels = torch.full((200, 1, 33, 33), 128, dtype=torch.uint8)
     pixels[..., rows, columns] = torch.randint_like(pixels, 256)[..., rows, columns]
-    source = find_sources([SourceSettings(weights="patches")])[0][0].load(33, 1)
+    source = find_sources([SourceSettings(weights="patches")])[0].load(33, 1)
     fit_patches(source, pixels / 255, 0)
     traits = look(source, ArrayPart(pixels, None, ()), pixels / 255, Passes(torch.device("cpu")))
     assert (traits.layers, traits.symmetries) == (layers, symmetries)

@@ -140,23 +140,20 @@ def test_later_labels_get_the_full_size_if_they_need_it(adapt, fine, monkeypatch
     assert (settings_of(Path("run")).detail, sizes_of("run")) == ("low", [128])
     monkeypatch.setattr(detail, "_features", passes := Mock(wraps=detail._features))
 
-    def notes(run, classes):
-        return " ".join(sg.classify(run, labels=table(classes), out="classes.csv", quiet=True)["notes"])
+    def classified(classes):
+        return sg.classify("run", labels=table(classes), out="classes.csv", quiet=True)
 
-    assert "fine details" not in notes("run", "xxyy" * 7)
+    assert classified("xxyy" * 7)["run"] == "run"
+    passes.reset_mock()
+    assert classified("xxyy" * 7)["run"] == "run"
+    assert not passes.called
     sg.refit("run", "labels.csv", "same", quiet=True)
     assert (sizes_of("same"), guesses_of(load_run(Path("same")))) == ([128], {"detail"})
-    assert "stopgrad refit run" in notes("run", "ab" * 14)
-    passes.reset_mock()
-    assert "stopgrad refit run" in notes("run", "ab" * 15)
-    assert not passes.called
-    assert "fine details" not in notes("run", "aabb" * 7)  # as many labels of the same classes, but corrected
-    assert "stopgrad refit run" in notes("run", "ab" * 15)
-    said = sg.refit("run", "labels.csv", "better", quiet=True)["adapted"]["notes"]
-    assert "no longer ignores fine details" in " ".join(said)
-    assert (sizes_of("better")[-1], guesses_of(load_run(Path("better")))) == (256, set())
-    classes = sg.classify("better", out="better.csv", quiet=True).table["class"]
-    assert "".join(classes) == "ab" * (COUNT // 2)
+    result = classified("xy" * 14)  # as many labels of the same classes, but corrected
+    assert (result["run"], "".join(result.table["class"])) == ("run-refit1", "xy" * (COUNT // 2))
+    assert "no longer ignores fine details" in " ".join(Run(Path("run-refit1")).summary["adapted"]["notes"])
+    assert (sizes_of("run-refit1")[-1], guesses_of(load_run(Path("run-refit1")))) == (256, set())
+    assert sg.classify("run", data=fine[0], quiet=True)["run"] == "run-refit1"
 
 
 def test_labels_at_the_start_overrule_the_guess_but_not_the_user(adapt, fine):

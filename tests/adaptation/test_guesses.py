@@ -139,9 +139,12 @@ def test_mirrored_classes_are_learned_by_every_command_that_gets_the_labels(monk
     labels = dict(list(truth.items())[:48])
     assert "flip" in sg.adapt("data", "first", **BRIEF)["adapted"]["ignored"]
     monkeypatch.setattr("stopgrad.jobs.classifying._guesses.CONFUSED", 0.05)  # a brief run confuses fewer
-    assert "ignores flips, but they tell 'a' from 'b'" in str(sg.classify("first", labels=labels)["notes"])
     by_chance = dict(zip(labels, "aabb" * 12, strict=True))  # no encoder could tell these apart
-    assert "ignores flips" not in str(sg.classify("first", labels=by_chance)["notes"])
+    assert sg.classify("first", labels=by_chance)["run"] == "first"
+    for _ in range(2):
+        assert "first-refit1 replaces it" in str(sg.classify("first", labels=labels)["notes"])
+    assert share_right("first", truth, labels) > 0.95
+    assert not Path("first-refit2").exists()
     assert "flip" not in sg.adapt("data", "labelled", labels=labels, **BRIEF)["adapted"]["ignored"]
     about = sg.refit("first", labels, "refitted", quiet=True)["adapted"]
     assert ("flip" in about["ignored"], about["refit"]["from"]) == (False, "first")
@@ -160,9 +163,10 @@ def test_flips_are_tested_again_when_images_are_replaced_under_their_names(monke
     labels = dict(list(saved(letters("mirrored", 120), "data").items())[:48])
     sg.adapt("data", "first", **BRIEF)
     monkeypatch.setattr("stopgrad.jobs.classifying._guesses.CONFUSED", 0.05)
-    assert "ignores flips" in str(sg.classify("first", labels=labels)["notes"])
     saved(letters("mirrored", 96)[::2], "data")  # both classes look the same now
-    assert "ignores flips" not in str(sg.classify("first", labels=labels)["notes"])
+    assert sg.classify("first", labels=labels)["run"] == "first"
+    saved(letters("mirrored", 120), "data")
+    assert sg.classify("first", labels=labels)["run"] == "first-refit1"
 
 
 @pytest.mark.ci

@@ -117,9 +117,10 @@ def test_without_a_connection_it_says_so_and_uses_the_patch_features(stripes, tm
         )
         status, _, err = forks.start(*flags, "--weights", f"hf:{MODEL}", **hub).wait()
         assert (status, err.count("\n")) == (2, 1), err
-        status, out, err = forks.start(*flags, **hub).wait()
+        status, _, err = forks.start(*flags, **hub).wait()
+        assert (status, err.count("\n"), "add --weights patches" in err) == (2, 1, True), err
+        status, _, err = forks.start(*flags, "--weights", "patches", **hub).wait()
     assert status == 0, err
-    assert "(no connection to Hugging Face). Working from the patch features alone" in out
     run = Run(tmp_path / "run")
     assert [source["weights"] for source in run.settings["sources"]] == ["patches"]
     assert (run.summary["knn"], run.summary["published"]) == (1, None)

@@ -133,6 +133,6 @@ def test_the_head_finds_a_weak_feature_that_views_keep_and_draws_no_global_numbe
     state, labelled = torch.get_rng_state(), Labelled(features[:, 0], labels) if with_labels else None
     solved = fit_head(sample, AdaptSettings(published_share=0), labelled)
     assert torch.equal(torch.get_rng_state(), state)
-    assert (solved.label_map is not None) == with_labels
+    assert torch.equal(solved.head.weight, solved.without_labels.weight)  # no label stretches a vector
     first_mode = solved.head(features[:, 0])[:, 0]
     assert torch.cosine_similarity(first_mode, features[:, 0, 0], dim=0).abs() > 0.98

@@ -1,4 +1,4 @@
-"""A run that was adapted without the default networks keeps saying so."""
+"""A failed download stops. A run that an earlier release made without its networks keeps saying so."""
 
 import shlex
 import shutil
@@ -10,8 +10,10 @@ from starlette.testclient import TestClient
 
 import stopgrad as sg
 from stopgrad import cli
+from stopgrad.adaptation.features import Cache
 from stopgrad.jobs.labelling._new_run import NewRun
 from stopgrad.networks.hub import NO_CONNECTION, Unreachable
+from stopgrad.runs.processes import make_fabric
 from stopgrad.stored.run import Run
 
 WEAK = "patch features alone, which is much less accurate"
@@ -32,9 +34,15 @@ def test_each_start_the_page_and_its_table_warn_and_the_advice_keeps_the_labels(
     monkeypatch.setattr("stopgrad.label_page.background.Background.start", lambda self: None)
     waves = shutil.copytree(waves, tmp_path / "waves", ignore=shutil.ignore_patterns("1*", "0[3-9]*"))
     new = NewRun.of(waves, None, "cpu")
+    with pytest.raises(Unreachable, match="add --weights patches"):
+        new.adapt()
+    monkeypatch.setattr("stopgrad.adaptation.sources.DEFAULTS", {})
     with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):  # noqa: PT012
         patch.setattr("stopgrad.adaptation.pipeline.fit", stop)
         new.adapt()
+    Cache(Run(new.out).folder.features, make_fabric("cpu", "fp32")).write(
+        "missing", [f"Could not get it. {WEAK}"]
+    )
     new.adapt()
     capsys.readouterr()
 

@@ -6,9 +6,9 @@ import torch
 from sklearn.neighbors import NearestNeighbors
 
 import stopgrad as sg
-from stopgrad.adaptation.labels import USUAL
 from stopgrad.classifiers.batches import Examples, batch_figures
 from stopgrad.classifiers.labels import CONFIRMED, GIVEN, Labels
+from stopgrad.migrations.stretches import USUAL
 
 CLASS, BATCH = np.arange(120) % 2, np.arange(120) // 40
 NAMES = [f"lab{number}" for number in BATCH]

@@ -6,7 +6,6 @@ import numpy as np
 import pytest
 import torch
 
-from stopgrad.adaptation.labels import USUAL
 from stopgrad.classifiers import choice, trust
 from stopgrad.classifiers.classifier import fit_classes
 from stopgrad.classifiers.held_out import Stretched, hold_out
@@ -14,6 +13,7 @@ from stopgrad.classifiers.labels import CHOSEN, CONFIRMED, GIVEN, RANDOM, SKIPPE
 from stopgrad.classifiers.model import Model, lead
 from stopgrad.classifiers.regression import fit_values
 from stopgrad.classifiers.space import Space
+from stopgrad.migrations.stretches import USUAL
 
 
 def labels_of(truth, **rows):

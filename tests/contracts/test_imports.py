@@ -48,6 +48,7 @@ NEVER = {
 }
 # A migration counts as a part of the unit whose files it converts. Only that of pickles is at the bottom.
 MIGRATIONS = {
+    "stretches": "evaluation",
     **dict.fromkeys(("checkpoints", "exports", "metrics", "settings"), "stored"),
     "vectors": "embedding",
     "pieces": "embedding",

@@ -12,7 +12,7 @@ from rasterio import warp
 from rasterio.crs import CRS
 
 from stopgrad.errors import UsageError
-from stopgrad.jobs.classifying._geo_files import write_layers
+from stopgrad.jobs.classifying._geo_files import check_layers, write_layers
 from stopgrad.jobs.classifying.result_files import result_files
 from stopgrad.migrations.settings import migrate_settings
 
@@ -126,7 +126,7 @@ def test_the_files_of_each_scene_are_not(name):
 
 
 @pytest.mark.parametrize("known_from", ["prj", "labels", None])
-def test_geojson_of_a_scene_with_a_world_file_is_in_degrees_or_says_that_it_is_not(known_from):
+def test_geojson_of_a_scene_with_a_world_file_is_in_degrees_or_is_refused(known_from):
     text("10\n0\n0\n-10\n500005\n3999995\n", "scenes/a.pgw")
     settings = {"labels": layer("l.gpkg", [("p", strip(0, 10)), ("q", strip(20, 30))])}
     if known_from == "prj":
@@ -135,10 +135,14 @@ def test_geojson_of_a_scene_with_a_world_file_is_in_degrees_or_says_that_it_is_n
         settings = {**settings, "label_crs": "scene"} if known_from else {}
     found = tiles(**settings)
     assert not known_from or letters(found) == "p-q-"
+    if not known_from:
+        with pytest.raises(UsageError, match=r"no reference system is known for a.png; put a .prj file"):
+            check_layers(Path("c.geojson"), found.images)
+        return
+    check_layers(Path("c.geojson"), found.images)
     columns = {"class": ["p"] * 4, "confidence": [1] * 4}
     with result_files() as files:
-        out, said = write_layers(Path("c.geojson"), found.images, columns, ["p"], files)
+        out, _ = write_layers(Path("c.geojson"), found.images, columns, ["p"], files)
     corner = json.loads(out.read_bytes())["features"][0]["geometry"]["coordinates"][0][0]
     degrees = np.ravel(warp.transform(UTM, "EPSG:4326", [5e5], [4e6]))
-    np.testing.assert_allclose(corner, degrees if known_from else [5e5, 4e6], rtol=0, atol=1e-7)
-    assert ("put a .prj file" in "".join(said)) == (known_from is None)
+    np.testing.assert_allclose(corner, degrees, rtol=0, atol=1e-7)

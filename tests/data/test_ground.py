@@ -216,6 +216,16 @@ def test_a_raster_of_classes_in_another_system_among_the_scenes():
     assert letters(tiles(labels="scenes/cover.tif")) == "12-3"
 
 
+def test_the_zero_of_a_raster_is_asked_about():
+    geotiff("scenes/a.tif", noise(3, 10, 30))
+    geotiff("cover.tif", values := np.tile(np.repeat(np.uint8([1, 0, 2]), 10), (1, 10, 1)))
+    with pytest.raises(UsageError, match="its value 0 may be a class or no label"):
+        tiles(labels="cover.tif")
+    assert [letters(tiles(labels="cover.tif", no_label=answer)) for answer in ("none", 0)] == ["102", "1-2"]
+    geotiff("declared.tif", values, nodata=255)
+    assert letters(tiles(labels="declared.tif")) == "102"
+
+
 def test_minus_one_in_a_raster_is_no_label():
     geotiff("scenes/a.tif", noise(3, 10, 30))
     geotiff("cover.tif", np.tile(np.repeat(np.int16([1, -1, 2]), 10), (1, 10, 1)))

@@ -9,10 +9,10 @@ import torch
 from PIL import Image
 
 import stopgrad as sg
-from stopgrad.adaptation.labels import fit_labels
 from stopgrad.config.schema import EvaluationSettings
 from stopgrad.evaluation import probes
 from stopgrad.evaluation.probes import Probed
+from stopgrad.migrations.stretches import fit_labels
 
 
 @pytest.mark.parametrize("name", ["linear_probe_20", "linear_probe_20_raw"])

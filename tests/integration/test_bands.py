@@ -2,6 +2,7 @@
 
 import io
 import json
+import shlex
 import shutil
 import tarfile
 import warnings
@@ -16,6 +17,7 @@ from PIL import Image
 from safetensors.torch import save_file
 
 import stopgrad as sg
+from stopgrad.config.parse import assignment
 from stopgrad.config.resolve import resolve
 from stopgrad.data.decoding.formats.arrays import from_array
 from stopgrad.data.decoding.reading import Reading
@@ -144,7 +146,7 @@ def test_adapt_stores_bands_and_range(tiles, tmp_path, monkeypatch):
     leave_out_the_report(monkeypatch)
     data = {"name": str(tiles), "bands": [7, 1]}
     small = {"sources": [{"weights": "patches", "size": 16}], "images": 48, "views": 1}
-    assert sg.adapt(data, tmp_path / "run", ignore="none", **small, **QUIET)["knn"] >= 0.9
+    assert sg.adapt(data, tmp_path / "run", ignore="none", **small, **QUIET)["linear_probe"] >= 0.9
     vector_of_a_dim_tile(tmp_path / "run", tmp_path / "one")
 
 
@@ -244,3 +246,23 @@ def test_brighter_than_the_run(scaled, says, run, tmp_path, monkeypatch):
         transform(tile(0).astype("uint8"))
     with warnings.catch_warnings(action="error"):
         transform(tile(0))
+
+
+@pytest.mark.parametrize(
+    ("changed", "says"),
+    [(lambda values: values * 4, "the range clips"), (lambda values: np.dstack([values] * 2), "bands, but")],
+)
+def test_images_that_the_run_would_misread_need_an_answer(changed, says, run, tmp_path):
+    for file in write_tiles(tmp_path / "new", 12).rglob("*.tif"):
+        tifffile.imwrite(file, changed(tile(int(file.stem))), photometric="minisblack", planarconfig="contig")
+    with pytest.raises(UsageError, match=says) as error:
+        sg.embed(run, tmp_path / "v.npz", tmp_path / "new", **QUIET)
+    answer = assignment(shlex.split(str(error.value))[-1])["data"]
+    assert sg.embed(run, tmp_path / "v.npz", {"name": tmp_path / "new", **answer}, **QUIET)["images"] == 12
+
+
+def test_a_new_run_asks_about_files_with_more_bands_than_the_others(tmp_path):
+    odd = write_tiles(tmp_path, 40) / "train/a/0.tif"
+    tifffile.imwrite(odd, np.dstack([tile(0)] * 2), photometric="minisblack", planarconfig="contig")
+    with pytest.raises(UsageError, match=r"train/a/0.tif has \d+ bands, but"):
+        load_dataset(DataSettings(name=str(tmp_path), workers=0))

@@ -15,6 +15,7 @@ from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.jobs.labelling.offers import next_images
 from stopgrad.jobs.model_files import SavedModel
 from stopgrad.runs.loading import load_run
+from stopgrad.stored.run import Run
 
 from .conftest import KINDS, kind, paint, rows_of, write_rows
 
@@ -74,15 +75,14 @@ def test_the_page_says_that_copies_connect_most_groups(prepared_run):
     assert "Remove the copies" in " ".join(shown["notes"])
 
 
-def test_a_head_that_has_learned_coin_flips_is_calibrated_by_folds(run, monkeypatch, no_report, quick_probes):
-    monkeypatch.setattr("stopgrad.adaptation.labels.wins", lambda *_: False)  # or luck may discard the labels
+def test_a_head_that_coin_flips_have_chosen_is_calibrated_by_folds(run, no_report, quick_probes):
     coins = np.random.default_rng(0).choice(["heads", "tails"], 80)
     write_rows(Path("l.csv"), [("id", "label"), *((f"{i:03}.png", coin) for i, coin in enumerate(coins))])
     settings = load_run(Path(run)).settings
-    about = sg.adapt(settings.data.name, "again", labels="l.csv", sources=settings.sources[:1], views=1)[
-        "adapted"
-    ]
-    assert about["labels_used"] > 50
+    sg.adapt(settings.data.name, "again", labels="l.csv", sources=settings.sources[:1], views=1)
+    again = Run(Path("again"))
+    assert len(again.labelled_ids) > 50
+    assert np.array_equal(again.label_matrix, np.eye(len(again.label_matrix)))
     result = sg.classify("again", labels="l.csv")
     assert result.calibrated
     assert result.column("confidence")[80:].mean() < 0.62

@@ -147,8 +147,10 @@ def test_a_stopped_run_resumes_to_the_same_weights(run, tuned, dying_at):
         sg.finetune(run, LABELS, "stopped", **TINY)
     with pytest.raises(UsageError, match="epochs is not as when"):
         sg.finetune(run, None, "stopped", resume=True, **TINY | {"epochs": 4})
-    for _ in range(2):
-        sg.finetune(run, None, "stopped", resume=True, quiet=True)
+    with pytest.raises(UsageError, match="--labels is not as when"):
+        sg.finetune(run, {"000.png": "other"}, "stopped", resume=True, quiet=True)
+    for labels in (LABELS, None):
+        sg.finetune(run, labels, "stopped", resume=True, quiet=True)
     torch.testing.assert_close(weights_of("stopped"), weights_of(tuned), rtol=0, atol=0)
 
 

@@ -9,7 +9,6 @@ from torch import nn
 
 from stopgrad._utils.resize import Resize
 from stopgrad.adaptation.guesses import LabelledPart
-from stopgrad.adaptation.labels import USUAL
 from stopgrad.classifiers.classifier import fit_classes
 from stopgrad.classifiers.held_out import Stretched
 from stopgrad.classifiers.labels import Labels, lots_of
@@ -22,6 +21,7 @@ from stopgrad.jobs.finetuning.window import best_window
 from stopgrad.jobs.finetuning.withheld import withheld, without
 from stopgrad.labels.known import KnownLabels
 from stopgrad.methods.self_training import SelfTraining
+from stopgrad.migrations.stretches import USUAL
 from stopgrad.training.finetuning.comparison import Comparison
 from stopgrad.training.finetuning.curriculum import Curriculum
 from stopgrad.training.finetuning.focus import REST, focus

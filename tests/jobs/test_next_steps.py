@@ -105,6 +105,7 @@ def user(stopgrad, in_scratch, small_encoder, quick_probes, quick_onnx, monkeypa
     monkeypatch.setattr("webbrowser.open", lambda *_: None)
     monkeypatch.setattr("huggingface_hub.constants.HF_HUB_OFFLINE", True)
     monkeypatch.setattr("huggingface_hub.constants.HF_HUB_CACHE", str(tmp_path / "hub"))
+    monkeypatch.setattr("stopgrad.adaptation.sources.DEFAULTS", {})
     pretrain = jobs.pretrain
 
     def short(**given):

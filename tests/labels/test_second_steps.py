@@ -259,3 +259,13 @@ def test_probe_finds_the_images_of_the_runs_table_by_content(monkeypatch):
     for row, label in enumerate(partition.label):
         number = number_of(f"data/{partition.store.name(row)}")
         assert [*partition.names, None][label] == (None if number == 500 else coin(number))
+
+
+def test_a_classifier_gets_no_other_channels_unless_they_are_chosen(prepared_run):
+    truth = {f"{i}.ome.tif": ("GFP", "RFP")[i % 2] for i in range(12)}
+    sg.classify(prepared_run, "c.csv", stained("today", [0, 1, 2]), labels=truth)
+    other = stained("other", [0, 1, 2], names=("Hoechst", "GFP", "RFP"))
+    with pytest.raises(UsageError, match=r"but these are Hoechst.*data.bands=1,2,3"):
+        sg.classify(prepared_run, "c.csv", other, classifier=prepared_run)
+    sg.classify(prepared_run, "c.csv", {"name": other, "bands": [1, 2, 3]}, classifier=prepared_run)
+    assert column("class") == truth

@@ -182,12 +182,64 @@ def test_too_few_images_are_the_cause(run):
     assert [fix["flags"] for fix in summary["fixes"]] == [""]
 
 
-def test_copies_are_counted_beside_the_accuracy(run, tmp_path, stopgrad):
-    fill(tmp_path, "train/cat", "train/dog", "val/cat", "test/dog")
-    assert sg.probe(run, tmp_path)["copies"] == {"exact": 0, "near": 0, "of": 10}
-    shutil.copytree(tmp_path / "train/cat", tmp_path / "test/cat")
-    Image.open(tmp_path / "train/dog/000.jpg").resize((96, 64)).save(tmp_path / "test/dog/larger.jpg")
-    assert "11 of 21 (10 exact, 1 near)" in stopgrad("probe", str(run), "--data", str(tmp_path)).out
+def test_copies_of_training_images_change_no_score(run, adapt, tmp_path, stopgrad):
+    fill(root := tmp_path / "images", "train/cat", "train/dog", "val/cat", "test/dog")
+    jobs = {
+        "probe": lambda _: sg.probe(run, root),
+        "pretrain": lambda out: pretrain(root, out),
+        "adapt": lambda out: adapt(root, out, choose_by="rule"),
+    }
+    clean = {name: job(tmp_path / name) for name, job in jobs.items()}
+    assert clean["probe"]["copies"] == {"exact": 0, "near": 0, "of": 10, "left_out": 0}
+    shutil.copytree(root / "train/cat", root / "test/cat")
+    Image.open(root / "train/dog/000.jpg").resize((96, 64)).save(root / "test/dog/larger.jpg")
+    for name, job in jobs.items():
+        found = job(tmp_path / f"{name} again")
+        assert (found["copies"]["left_out"], found["copies"]["of"]) == (11, 21), name
+        assert found.get("adapted", found)["test_images"] == 10, name
+        if name == "probe":  # another size makes the others resize their images in another way
+            assert [found[key] for key in ("knn", "linear_probe")] == [
+                clean[name][key] for key in ("knn", "linear_probe")
+            ]
+    assert "11 of 21 test images are copies" in stopgrad("probe", str(run), "--data", str(root)).out
+
+
+def test_a_training_whose_test_images_are_all_copies_has_no_accuracy(adapt, tmp_path):
+    fill(root := tmp_path / "images", "train/cat", "train/dog", "val/cat")
+    shutil.copytree(root / "train", root / "test")
+    for summary in (pretrain(root, tmp_path / "a"), adapt(root, tmp_path / "b")):
+        assert (summary["knn"], summary["linear_probe"], summary["copies"]["left_out"]) == (None, None, 20)
+        assert summary["exported"]
+
+
+def test_a_copy_counts_in_no_fold_whose_other_images_have_its_original(run, tmp_path):
+    fill(tmp_path, "cat", "dog", count=20)
+    for i in range(8):
+        shutil.copy(tmp_path / f"cat/{i:03}.jpg", tmp_path / f"cat/copy{i}.jpg")
+    assert sg.probe(run, tmp_path)["folds"]["images"] in (32, 34, 36, 38, 40)  # a pair in one fold does count
+
+
+def test_a_test_image_that_is_found_damaged_late_is_not_scored(run, tmp_path):
+    fill(tmp_path, "train/cat", "train/dog", "val/cat", "test/dog", "test/cat")
+    Image.open(tmp_path / "val/cat/000.jpg").resize((40, 40)).save(
+        tmp_path / "val/cat/000.jpg"
+    )  # not in memory
+    Image.fromarray(picture(1)).save(damaged := tmp_path / "test/dog/0.png")
+    damaged.write_bytes((content := damaged.read_bytes())[:60] + bytes(200) + content[260:])
+    found = sg.probe(run, tmp_path)
+    assert (found["read"]["splits"]["test"], found["test_images"]) == (21, 20)
+    damaged.unlink()
+    assert sg.probe(run, tmp_path)["scores"] == found["scores"]
+
+
+def test_images_that_the_run_has_trained_on_are_no_test_images(run, tmp_path):
+    splits = {name: split for name, (_, split) in stored(run).items()}
+    trained = sorted(name for name, split in splits.items() if split == "train")[:2]
+    tested = {*trained, *(name for name, split in splits.items() if split == "test")}
+    rows = (f"{name},{'ab'[int(name[:3]) % 2]},{'test' * (name in tested)}\n" for name in splits)
+    (table := tmp_path / "t.csv").write_text("file,label,split\n" + "".join(rows), "utf-8")
+    now = embedded(run, run.parent / "images", tmp_path, labels=table)
+    assert {name for name, (_, split) in now.items() if split == "test"} == tested - set(trained)
 
 
 def test_a_shared_border_of_nodata_makes_no_copy():
@@ -213,10 +265,10 @@ def test_two_processes_equal_one_with_few_labels(tmp_path, forks):
 
 def test_frames_of_a_clip_are_near_copies_unless_the_clip_is_a_group(run, tmp_path, stopgrad):
     clips(tmp_path)
-    assert sg.probe(run, tmp_path)["copies"] == {"exact": 0, "near": 0, "of": 50}
+    assert sg.probe(run, tmp_path)["copies"] == {"exact": 0, "near": 0, "of": 50, "left_out": 0}
     ended = stopgrad("probe", str(run), "--data", str(tmp_path), "--set", "data.group=none", "--json")
-    copies = ended.json["copies"]
-    assert copies["exact"] + copies["near"] == copies["of"]
+    assert ended.status == 2
+    assert "test images are copies of training images" in ended.err
 
 
 @pytest.mark.parametrize(

@@ -126,15 +126,30 @@ def test_splits_may_spell_a_class_differently(layout, tmp_path):
     ("files", "named", "setting"),
     [
         ("patient{1,2,3}/0.png", "patient1/", "data.layout=group"),
-        ("{train/{a,b}/p{1..4},test/a/p4}/0.png", "in several splits: p4;", "data.group"),
         ("r01c0{1,2}-ch{1..5}sk1.tiff", "r01c01-ch2sk1.tiff", "data.channel_files"),
         ("T32_B0{2,3,4}.tif", "T32_B02.tif", "data.channel_files"),
-        ("{images,1st_manual}/0.png", "1st_manual/", "data.exclude"),
     ],
 )
 def test_what_may_be_misread_gets_a_note(files, named, setting, tmp_path):
     write(tmp_path, *braceexpand(files))
     assert any(named in note and setting in note for note in read(tmp_path)[2].splitlines())
+
+
+def test_a_subfolder_that_is_in_train_is_not_tested(tmp_path):
+    fill(tmp_path, *braceexpand("{train/{a,b}/p{1..6},test/{a,b}/p{6,7}}"), count=2)
+    _, splits, notes = read(tmp_path)
+    assert {name.split("/")[2] for name, split in splits.items() if split == "test"} == {"p7"}
+    assert "4 images of test left out" in notes
+    assert list(read(tmp_path, group="none")[1].values()).count("test") == 8
+
+
+def test_a_folder_beside_images_is_not_learned_unasked(tmp_path):
+    fill(tmp_path, "images", "1st_manual")
+    with pytest.raises(UsageError, match=r"1st_manual/ may hold masks.*data.exclude.*data.layout=flat"):
+        load_dataset(at(tmp_path))
+    for settings, count in (({"exclude": "1st_manual"}, 10), ({"layout": "flat"}, 20)):
+        data = load_dataset(at(tmp_path, **settings))
+        assert len(data.train) + len(data.val) + len(data.test) == count
 
 
 def test_split_and_class_in_one_name(tmp_path):

@@ -50,15 +50,18 @@ def test_patients_join_the_groups_of_folders(tmp_path):
 
 def test_one_id_for_all_patients(tmp_path):
     patients = scans(tmp_path, PatientID="anonymous")
-    assert "data.group=StudyInstanceUID" in read(tmp_path)[2]
+    assert are_whole(patients, tmp_path)
     assert are_whole(patients, tmp_path, group="StudyInstanceUID")
     with pytest.raises(UsageError, match="no file this tag"):
         read(tmp_path, group="SeriesInstanceUID")
 
 
 def test_given_splits_that_share_patients(tmp_path):
-    scans(tmp_path, "{split}/c{label}/{patient}-{i}.dcm")
-    assert "12 patients of the DICOM headers both in train and held out" in read(tmp_path)[2]
+    patients = scans(tmp_path, "{split}/c{label}/{patient}-{i}.dcm")
+    _, splits, notes = read(tmp_path)
+    assert "12 images of test left out" in notes
+    used = {(patients[name], split) for name, split in splits.items() if split != "unused"}
+    assert (len(used), {split for _, split in used}) == (12, {"train", "val", "test"})
     with pytest.raises(UsageError, match=r"is in test \(test/") as error:
         read(tmp_path, group="PatientID")
     assert "SECRET" not in str(error.value)

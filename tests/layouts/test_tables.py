@@ -1,16 +1,18 @@
 """Tables of labels, as people and spreadsheets write them."""
 
 import json
+import shlex
 import shutil
 
 import pytest
 from PIL import Image
 
+from stopgrad.config.parse import assignment
 from stopgrad.data.files.blobs import Texts
 from stopgrad.data.labels.tables.label_table import read_tables
 from stopgrad.data.labels.tables.sheet import Sheet, csv_text
 from stopgrad.data.labels.tables.spreadsheet import read_text, rows_of
-from stopgrad.data.sources import load_dataset, survey
+from stopgrad.data.sources import load_all, load_dataset, survey
 from stopgrad.errors import UsageError
 
 from .trees import at, fill, read, write
@@ -226,8 +228,26 @@ def test_folders_of_patients_are_groups_and_no_classes(folder, are_groups, tmp_p
     _, splits, notes = read(
         tmp_path, labels=table("".join(f"{one},{'xy'[i % 2]}\n" for i, one in enumerate(names)))
     )
-    assert (len({(name.split("/")[0], split) for name, split in splits.items()}) == 8) == are_groups
-    assert ("data.group=folder" in notes) != are_groups
+    assert len({(name.split("/")[0], split) for name, split in splits.items()}) == 8
+    assert "are groups" in notes or are_groups
+
+
+@pytest.mark.parametrize("names", [("w", "x", "y", "z"), ("cat", "dog", "eel", "fox")])
+def test_corrected_or_renamed_classes_stay_classes(names, tmp_path, table):
+    fill(tmp_path, "w", "x", "y", "z")
+    rows = (f"{one}/{i:03}.jpg,{names[at - (i == 0)]}\n" for at, one in enumerate("wxyz") for i in range(10))
+    assert load_all(at(tmp_path, labels=table("".join(rows)))).partition.groups == 0
+
+
+@pytest.mark.parametrize("cell", ["null", "Unsorted"])
+def test_a_cell_that_may_be_a_class_or_no_label_is_asked_about(cell, tmp_path, table):
+    fill(tmp_path, ".", count=4)
+    labels = table(f"file,label\n000.jpg,wt\n001.jpg,het\n002.jpg,{cell}\n003.jpg,NULL\n")
+    with pytest.raises(UsageError, match="may be a class or no label") as error:
+        read(tmp_path, labels=labels)
+    answers = [assignment(one)["data"] for one in shlex.split(str(error.value)) if one.startswith("data.")]
+    found = [list(read(tmp_path, labels=labels, **answer)[0].values()) for answer in answers]
+    assert found == [["wt", "het", cell, None], ["wt", "het", None, None]]
 
 
 def test_a_column_called_group_takes_no_patient_apart(tmp_path, table):

@@ -60,7 +60,7 @@ def test_runs_of_release_0_3_still_drop_registers_with_a_warning(tmp_path):
     torch.save(network.state_dict() | {"register_tokens": torch.ones(1, 4, 16)}, file)
     old = {"format": 3, "method": "adapt", "sources": [{"weights": file, "model": NAME}]}
     settings = validate_adapt(migrate_settings(old, "config.yaml"))
-    (found,), _ = find_sources(settings.sources, settings.drop_registers)
+    (found,) = find_sources(settings.sources, settings.drop_registers)
     assert_computes(found.published, network)
     assert torch.equal(found.load(224, 3).network.cls_token, network.cls_token)
     assert "registers are left out" in "".join(found.warned)
@@ -91,7 +91,7 @@ def test_the_bands_of_the_weights_can_be_chosen(tmp_path, capsys):
     network = saved(tmp_path / "a.pt", in_chans=13)
     network.pretrained_cfg |= {"mean": [band / 100 for band in range(1, 14)], "std": [0.2] * 13}
     timm.models._hub.save_for_hf(network, folder := str(tmp_path / "hub"), model_args=SHAPE)
-    (found,), _ = find_sources([SourceSettings(weights=folder)])
+    (found,) = find_sources([SourceSettings(weights=folder)])
     for size in (32, 48):
         found.load(size, 3)
     (warning,) = capsys.readouterr().err.splitlines()
@@ -110,13 +110,13 @@ def test_the_bands_of_the_weights_can_be_chosen(tmp_path, capsys):
     for bands in ("[4,3]", "[14,3,2]", "[0,1,2]", "4"):
         source = SourceSettings(weights=folder, model=NAME.replace(")", f",bands={bands})"))
         with pytest.raises(UsageError, match="from 1"):
-            find_sources([source])[0][0].load(32, 3)
+            find_sources([source])[0].load(32, 3)
 
 
 def test_adapt_names_weights_that_it_leaves_out(tmp_path, capsys):
     weights = saved(file := str(tmp_path / "a.pt")).state_dict()
     torch.save(weights | {"norm_pre.weight": torch.ones(16), "head.bias": torch.ones(2)}, file)
-    find_sources([SourceSettings(weights=file, model=NAME.replace("(", ".dino("))])[0][0].load(32, 3)
+    find_sources([SourceSettings(weights=file, model=NAME.replace("(", ".dino("))])[0].load(32, 3)
     (warning,) = capsys.readouterr().err.splitlines()  # the tag gives the normalisation
     assert warning.endswith("does not use its weights norm_pre")
 

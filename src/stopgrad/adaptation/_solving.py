@@ -14,11 +14,11 @@ from stopgrad.adaptation._versions import rule_options
 from stopgrad.adaptation.choice import choose, choose_share, usual
 from stopgrad.adaptation.head import Candidate, Head, Pairing, Reduced, Sample
 from stopgrad.adaptation.joining import KNOWN, joined
-from stopgrad.adaptation.labels import LabelMap, fit_labels
 from stopgrad.adaptation.rule import Mixture
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.errors import UsageError
 from stopgrad.methods.predictors.fixed_point import PairMoments, Solution
+from stopgrad.migrations.stretches import LabelMap, fit_labels
 
 
 class Labelled(NamedTuple):

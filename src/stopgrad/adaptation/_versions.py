@@ -17,7 +17,7 @@ class RuleOptions(NamedTuple):
     joins_frozen: bool = False
     """Make the frozen network's vector part of the result. Otherwise labels may choose it instead."""
     fits_labels: bool = False
-    """Let labels improve the head, besides choosing among candidates."""
+    """Stretch the vectors along the classes, besides choosing among candidates."""
     reuses_features: bool = False
     """Use the features of an image again: if it has a label, and in `embed`."""
     offset_axis: bool = True
@@ -38,6 +38,7 @@ VERSIONS = {
 VERSIONS[3] = VERSIONS[2]._replace(offset_axis=False)
 VERSIONS[4] = VERSIONS[3]._replace(keeps_details=True)
 VERSIONS[5] = VERSIONS[4]._replace(saves_passes=True)
+VERSIONS[6] = VERSIONS[5]._replace(fits_labels=False)
 
 
 def rule_options(settings: AdaptSettings) -> RuleOptions:

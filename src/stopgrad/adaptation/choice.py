@@ -9,11 +9,11 @@ from torch import Tensor
 
 from stopgrad.adaptation._versions import rule_options
 from stopgrad.adaptation.head import Candidate, Head, Pairing, Reduced, Sample
-from stopgrad.adaptation.labels import wins
 from stopgrad.adaptation.rule import MIXTURES, WEIGHTINGS, Mixture
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.cross_validation import cross_validated
+from stopgrad.evaluation.intervals import wins
 
 COMPARED_RANK = 320
 """Number of principal components with which candidates are compared; fewer than in the end, for speed."""

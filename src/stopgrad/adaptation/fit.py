@@ -41,7 +41,7 @@ class Fitted(NamedTuple):
         about: what the summary says about the choices.
         pool: the first `drawn` images of the pool.
         labelled: labelled training images, if there are any.
-        label_matrix: the part of the head that their labels have shaped; None if no choice has used them.
+        label_matrix: as in `save_label_map`; None if no choice has used them.
     """
 
     head: Head
@@ -72,7 +72,9 @@ def fit(features: Features, traits: rule.Traits) -> Fitted:
         probe = Embedded(
             labelled_images, head(labelled.features), labelled.features[:, sample.frozen].clone()
         )
-    matrix = None if solved.label_map is None else solved.label_map.matrix
+    matrix = None
+    if teaching is not None:
+        matrix = solved.label_map.matrix if solved.label_map else torch.eye(pool.adapted.shape[1])
     return Fitted(head, sample.frozen, about | _about(solved), pool, probe, matrix)
 
 

@@ -133,12 +133,18 @@ def _any_is_clear(rise: Tensor, parts: Sequence[Tensor], each_alone: bool) -> bo
     return False
 
 
-def in_words(dropped: Collection[str]) -> str:
-    """Say which guesses were dropped."""
+def named(guesses: Collection[str]) -> str:
+    """Say what some guesses ignore."""
     words = {"flip": "flips", "rotation": "turns", "trim": "the border", "focus": "the border"}
     words[DETAIL] = "fine details"
-    named = " and ".join(sorted({words[name] for name in dropped}, reverse=True))
-    return f"the encoder no longer ignores {named}, because your images or labels contradict that guess"
+    return " and ".join(sorted({words[name] for name in guesses}, reverse=True))
+
+
+def in_words(dropped: Collection[str]) -> str:
+    """Say which guesses were dropped."""
+    return (
+        f"the encoder no longer ignores {named(dropped)}, because your images or labels contradict that guess"
+    )
 
 
 def contradicted(

@@ -28,6 +28,7 @@ from stopgrad.adaptation.sources import (
     fit_patches,
     judge_of,
     look,
+    or_without_networks,
     rounding,
     small_images,
 )
@@ -50,13 +51,12 @@ TRIMMING = 0.1
 
 @dataclass
 class AdaptInputs:
-    """The images and the networks of a run. ``notes`` say which default networks are missing."""
+    """The images and the networks of a run."""
 
     given: AdaptSettings
     fabric: Fabric
     dataset: Dataset
     found: list[FoundSource]
-    notes: list[str]
     passes: Passes
     _loaded: dict[int, Source] = field(default_factory=dict)
     _small: dict[int, Tensor] = field(default_factory=dict)
@@ -75,16 +75,19 @@ class AdaptInputs:
             settings = with_object_layers(settings)
             only_one, is_small = bool(data.objects), settings.layers == "own"
             find = partial(find_sources, settings.sources, settings.drop_registers, only_one, is_small)
-            found, notes = on_first(fabric, find)
+            found = on_first(fabric, find)
             settings, found = with_object_defaults(settings, found, dataset)
-        return cls(settings, fabric, dataset, found, notes, passes_on(fabric.device, settings.data.workers))
+        return cls(settings, fabric, dataset, found, passes_on(fabric.device, settings.data.workers))
 
     def download(self) -> float:
         """Download the missing weights. Return the seconds that this took, which a time limit leaves out."""
         began = time.monotonic()
         for number, one in enumerate(self.found):
             if (file := one.download) is not None and not (file.done and file.folder.is_dir()):
-                with phase(f"Downloading {one.settings.weights} ({file.bytes / 1e6:,.0f} MB)"):
+                with (
+                    phase(f"Downloading {one.settings.weights} ({file.bytes / 1e6:,.0f} MB)"),
+                    or_without_networks(),
+                ):
                     here = one.published._replace(weights=str(locate(one.settings.weights)))
                 self.found[number] = FoundSource(one.settings, here, file._replace(done=True))
         return time.monotonic() - began

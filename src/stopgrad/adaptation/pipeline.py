@@ -39,7 +39,7 @@ def plan(settings: AdaptSettings, seconds: float | None) -> dict[str, Any]:
             return {}
         planned = inputs.plan(shown.started, seconds).to_dict()
     read, skipped = what_was_read(inputs.dataset, settings.fit), inputs.dataset.skipped
-    says = [*inputs.notes, *planned["says"], *describe(read, skipped)]
+    says = [*planned["says"], *describe(read, skipped)]
     return planned | {"read": read, "skipped": [asdict(file) for file in skipped], "says": says}
 
 
@@ -74,8 +74,6 @@ def run(
     settings = settings.but(data=as_it_began(folder, settings.data))
     with freed_memory_kept(), peers(fabric), display() as shown:
         inputs, cache = AdaptInputs.open(settings, fabric), Cache(folder.features, fabric)
-        for line in inputs.notes if fabric.is_global_zero else ():
-            shown.note(line)
         started, said = shown.started + inputs.download(), []
         if not resumed:
             planned: Plan = on_first(fabric, partial(inputs.plan, started, seconds))
@@ -88,7 +86,7 @@ def run(
             keep_inherited(folder)
             run_logger(folder)
             log_read(inputs.dataset, show=True)
-            for line in (*inputs.notes, *said):
+            for line in said:
                 log.info("%s", line)
         began = cache.once("began", time.time)
         given = cache.once("given", lambda: [] if resumed else given)
@@ -96,7 +94,7 @@ def run(
         finishing = cache.once("finishing", lambda: REST if resumed else planned.finishing)
         required = cache.once("required", lambda: (settings.images or 0) if resumed else planned.required)
         shortfall = cache.once("shortfall", lambda: [] if resumed else planned.shortfall)
-        missing = cache.once("missing", lambda: inputs.notes)  # a resumed run asks only for what it has
+        missing = cache.once("missing", list)  # an earlier release went on without some networks
         # another node may lack the folder, or have an older one of that name
         features = replace(features, cache=replace(cache, is_shared=cache.read_alone("began") == began))
         if seconds is not None:

@@ -55,7 +55,7 @@ def wrong_guesses(
     dropped = contradicted(guesses, folders, loaded.embedder.resize, focus, sources)
     if DETAIL in guesses and isinstance(loaded.settings, AdaptSettings):
         with suppress(UsageError):  # without the published weights, no other encoder could be made
-            (first,), _ = find_sources(loaded.settings.sources[:1])
+            (first,) = find_sources(loaded.settings.sources[:1])
             if needs_full_size(folders, loaded.embedder.resize, sources, first):
                 dropped |= {DETAIL}
     return dropped

@@ -57,15 +57,21 @@ def check(folder: RunFolder, out: Path) -> None:
 
 
 def run(
-    loaded: LoadedRun, data: DataSettings, changed: Collection[str], labels: LabelsLike, out: Path
+    loaded: LoadedRun,
+    data: DataSettings,
+    changed: Collection[str],
+    labels: LabelsLike,
+    out: Path,
+    wrong: frozenset[str] = frozenset(),
 ) -> dict[str, Any]:
     """Write the new run, whole or not at all, and return its summary.
 
-    ``changed`` are those of the settings ``data`` that the user has named.
+    ``changed`` are those of the settings ``data`` that the user has named. The guesses ``wrong`` are
+    dropped without a further test.
     """
     with phase("Reading the labels", kept=False):
         late = LateLabels.read(loaded, _record(loaded, data, changed, labels))
-    parent, dropped = loaded.folder.path, wrong_guesses(loaded, [late.examples()])
+    parent, dropped = loaded.folder.path, wrong | wrong_guesses(loaded, [late.examples()], wrong)
     prefix = f".{out.resolve().name}-refit-"
     for killed in out.resolve().parent.glob(glob.escape(prefix) + "[0-9a-f]" * 12):
         shutil.rmtree(killed, ignore_errors=True)

@@ -34,6 +34,7 @@ from stopgrad.evaluation.measures import measure
 from stopgrad.evaluation.passes import drawn
 from stopgrad.evaluation.probes import NOT_FEW, Probed, figures_of
 from stopgrad.evaluation.published import Prepared, Published
+from stopgrad.evaluation.scored import Scored
 from stopgrad.networks.encoders import Encoder, EncoderSettings
 from stopgrad.runs.build import DataFacts
 from stopgrad.runs.images import size_facts
@@ -54,11 +55,10 @@ LAST = 4.0
 
 
 class Scores(NamedTuple):
-    """The accuracies of the encoder and of the frozen network alone, and the copies among test images."""
+    """The accuracies of the encoder and of the frozen network alone."""
 
     figures: Figures
     start: Figures | None = None
-    copies: dict[str, int] | None = None
 
 
 def finish(
@@ -99,6 +99,8 @@ def _write(
         spread, views = _measure(features, result, h, labelled="probe" in parts)
     batch_effects = compare_batches([fitted.pool, *parts.values()], dataset.partition, folder)
     parts, knows_probe = _without_inherited(features, parts, folder)
+    left_out = len(h) - len(parts["test"].adapted)
+    parts, copies = _without_copies(features, parts)
     scores = _score(features, parts, fitted.label_matrix)
     figures = scores.figures | {"quality": quality(*views) if len(views[0]) > 1 else math.nan}
     if knows_probe:
@@ -111,7 +113,7 @@ def _write(
         compared["result"]["images_per_second"] *= _at_once(features)
     nodes = dict.fromkeys(LAYERS, spread)
     about = _about(features, fitted, result, parts) | {"batches": batch_effects}
-    if left_out := len(h) - len(parts["test"].adapted):
+    if left_out:
         note = f"Test images left out, since an earlier run has learned them or their group: {left_out:,}."
         about["notes"] = [*about.get("notes", ()), note]
     outcome = Outcome(
@@ -121,7 +123,7 @@ def _write(
         start=scores.start,
         exported="adapted" if fitted.about["chosen"] else "frozen",
         adapted=about,
-        copies=scores.copies,
+        copies=copies,
     )
     diagnosis = _diagnose(folder, facts, figures, nodes, outcome)
     return write_summary(
@@ -198,6 +200,18 @@ def _without_inherited(
     return parts | {"test": test.take(torch.nonzero(~seen)[:, 0])}, bool(among(parts["probe"].images).any())
 
 
+def _without_copies(
+    features: Features, parts: dict[str, Embedded]
+) -> tuple[dict[str, Embedded], dict[str, int] | None]:
+    """Keep the test images that are `Scored`. Also return the numbers of copies."""
+    if "probe" not in parts or not len(parts["test"].adapted):
+        return parts, None
+    probe, test = parts["probe"], parts["test"]
+    dataset = replace(features.dataset, probe=probe.images, test=test.images)
+    scored = Scored.of(dataset, probe.unchanged, test.unchanged)
+    return parts | {"test": test.take(scored.rows)}, scored.copies
+
+
 def _score(features: Features, parts: dict[str, Embedded], label_matrix: Tensor | None) -> Scores:
     """Run kNN and the linear probes. Without labels, all accuracies are None."""
     dataset, settings = features.dataset, features.settings.evaluation
@@ -214,7 +228,7 @@ def _score(features: Features, parts: dict[str, Embedded], label_matrix: Tensor 
         return Scores(figures)
     # at a smaller size, the frozen network would look worse than it is
     start: Figures | None = None if features.settings.omits_details else {"knn": before.knn}
-    return Scores(figures, start, before.copies(dataset))
+    return Scores(figures, start)
 
 
 def _time_to_compare(started: float, limit: float | None, tested: int) -> float:

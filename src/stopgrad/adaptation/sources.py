@@ -1,6 +1,7 @@
 """The networks that features come from: find them, load them, and look at images with them."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -106,34 +107,32 @@ def find_sources(
     drop_registers: bool = False,
     only_one: bool = False,
     is_small: bool = False,
-) -> tuple[list[FoundSource], list[str]]:
-    """Find the given sources, or else the default ones that can be had. No weights are downloaded.
+) -> list[FoundSource]:
+    """Find the given sources, or else the default ones, the patch features last. No weights are downloaded.
 
-    With ``only_one``, only the first of the default ones that can be had is used. If it ``is_small``,
-    only the last is tried.
-
-    Returns:
-        The sources, the patch features last, and a line about default networks that are left out.
+    With ``only_one``, only the first of the default ones is used, or the last network if it ``is_small``.
 
     Raises:
-        UsageError: if a given source cannot be found.
+        UsageError: if a source cannot be found.
     """
     if given:
-        return sorted((_find(one, drop_registers) for one in given), key=lambda one: one.is_patches), []
-    found, missing = list[FoundSource](), {}
-    for name in (*list(DEFAULTS)[-is_small:], PATCHES):
-        if only_one and found:
-            break
-        try:
-            found.append(_find(SourceSettings(weights=name)))
-        except Unreachable as error:
-            missing[name] = error.reason
-    if not missing:
-        return found, []
-    rest = "the patch features alone, which is much less accurate" if found[0].is_patches else "the others"
-    reason = next(iter(missing.values()))
-    # `Run.fallback_notes` finds this note by its first words
-    return found, [f"Could not get {' and '.join(missing)} ({reason}). Working from {rest}."]
+        return sorted((_find(one, drop_registers) for one in given), key=lambda one: one.is_patches)
+    names = (*list(DEFAULTS)[-is_small:], PATCHES)[: 1 if only_one else None]
+    with or_without_networks():
+        return [_find(SourceSettings(weights=name)) for name in names]
+
+
+@contextmanager
+def or_without_networks() -> Iterator[None]:
+    """While open, a failed download of a default network also names the way without one."""
+    try:
+        yield
+    except Unreachable as error:
+        source, reason, advice = error.args
+        if source not in DEFAULTS:
+            raise
+        without = f"or add --weights {PATCHES}, which needs no download but is much less accurate"
+        raise Unreachable(source, reason, f"{advice}; {without}") from None
 
 
 def _find(source: SourceSettings, drop_registers: bool = False) -> FoundSource:

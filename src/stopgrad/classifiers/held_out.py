@@ -42,7 +42,7 @@ ENOUGH = 200
 
 
 class Stretched(NamedTuple):
-    """How labels have changed the vectors, in `adapt`, or in `refit` up to release 0.6."""
+    """How labels have changed the vectors, in an earlier release; see `stopgrad.migrations.stretches`."""
 
     matrix: Tensor
     """(D, D), by which the vectors were multiplied."""

@@ -52,7 +52,7 @@ class AdaptSettings(StoredSettings):
     matters: tuple[Literal["rotation", "flip"], ...] = ()
     """What is never guessed not to matter. refit and finetune set it if labels contradict a guess."""
     choose_by: Literal["auto", "rule"] = "auto"
-    """auto: any labels choose and improve the head. rule: labels are used for the report alone."""
+    """auto: any labels choose layers, views and weights. rule: labels are used for the report alone."""
     layers: Layers | None = None
     """Which layers and places of the networks are read. null: a mixture of the first three. With
     data.objects: own, which describes each object by itself. With rings and fields, the vectors hold its
@@ -81,8 +81,8 @@ class AdaptSettings(StoredSettings):
     empty. There is none without that network's own pass, or with fast."""
     side: int | None = Field(None, ge=8, le=4096)
     """Side in pixels of the encoder's square. null: what the networks need."""
-    rule: Literal[1, 2, 3, 4, 5] = 5
-    """Version of the automatic choices. Earlier runs have 1 to 4, so that they resume as they began."""
+    rule: Literal[1, 2, 3, 4, 5, 6] = 6
+    """Version of the automatic choices. Earlier runs have 1 to 5, so that they resume as they began."""
     ridge: float | None = Field(None, ge=0, le=1000)
     """How much weak directions of the features are damped."""
     power: float | None = Field(None, ge=0, le=32)

@@ -67,6 +67,10 @@ class Found:
     batches: Mapping[int, str] = field(default_factory=dict)
     tables: Sequence[str] = ()
     """The paths of the tables among the images, such as metadata.csv."""
+    groups_are_guessed: bool = False
+    """Whether folders or headers gave the groups unasked. One that is in several splits is then no error."""
+    questions: Mapping[str, str] = field(default_factory=dict)
+    """For each setting that must decide how these images are read, the message that asks for it."""
 
     @classmethod
     def unlabelled(
@@ -146,7 +150,13 @@ class Found:
             skipped=(*self.skipped, *unfit),
             notes=(*self.notes, *contents.warnings),
             contents=contents,
+            questions={**self.questions, **contents.questions},
         )
+
+    def ask(self, settings: Iterable[str]) -> None:
+        """Raise `UsageError` if there is one of the ``questions`` about some settings."""
+        for name in sorted(self.questions.keys() & settings):
+            raise UsageError(f"{self.store.place}: {self.questions[name]}")
 
     def require(self, part: str, fewest: int) -> None:
         """Raise `UsageError` if a part has fewer than ``fewest`` images."""

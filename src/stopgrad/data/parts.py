@@ -289,7 +289,9 @@ class FilePart(_Part):
     def damaged(self) -> tuple[Skipped, ...]:
         """Images that could not be decoded so far."""
         rows = self._rows[self._bad[self._rows]].tolist()
-        return tuple(Skipped(self.store.name(row), "damaged, replaced by another image") for row in rows)
+        return tuple(
+            Skipped(self.store.name(row), "damaged; replaced in training, not scored") for row in rows
+        )
 
     @property
     def readable(self) -> Tensor:
@@ -422,14 +424,14 @@ def load_parts(
 
     `UsageError` if none is left of a part.
     """
-    joined = reduce(FilePart.followed_by, parts)
-    shape = (len(joined), joined.channels, height, width)
+    whole = reduce(FilePart.followed_by, parts)
+    shape = (len(whole), whole.channels, height, width)
     # forked workers write into this memory, so they need not send the pixels
     images: Pixels = np.ndarray(shape, np.uint8, mmap.mmap(-1, max(1, math.prod(shape))))
 
     def load(i: int) -> str | None:
         try:
-            image = joined.decode(i, None)
+            image = whole.decode(i, None)
         except UnreadableImage as error:
             return str(error)
         if image.shape[1:] != (height, width):
@@ -437,7 +439,7 @@ def load_parts(
         images[i] = image
         return None
 
-    found = list(in_parallel(joined.announced(load), range(len(joined)), "Loading images", workers))
+    found = list(in_parallel(whole.announced(load), range(len(whole)), "Loading images", workers))
     loaded, start = [], 0
     for part in parts:
         own, start = slice(start, start + len(part)), start + len(part)
@@ -447,3 +449,11 @@ def load_parts(
 
 
 Part = ArrayPart | FilePart
+
+
+def joined(parts: Sequence[Part]) -> Part:
+    """Return the images of several parts of one data set, one part after the other."""
+    if isinstance(first := parts[0], FilePart):
+        return reduce(FilePart.followed_by, [part for part in parts if isinstance(part, FilePart)])
+    images = torch.cat([part.images for part in parts if part.images is not None])
+    return type(first)(images, None, [name for part in parts for name in part.ids])

@@ -31,13 +31,14 @@ class Opened:
         exactly: whether, as for resuming, new images and labels are left out and other changes are errors.
         deadline: the `time.time` at which the first reading of scenes gives up.
         classes: names that are classes in the table that is read, even if they look like a doubt.
+        inherited: the settings that a run lends to other images. If these may not fit, the user is asked.
     """
 
     def __init__(
         self, images: Any = None, splits: Any = None, exactly: bool = False, deadline: float = math.inf,
-        classes: frozenset[str] = frozenset(),
+        classes: frozenset[str] = frozenset(), inherited: frozenset[str] = frozenset(),
     ) -> None:  # fmt: skip
-        self.classes = classes
+        self.classes, self.inherited = classes, inherited
         self.images, self.splits, self.exactly, self.deadline = images, splits, exactly, deadline
 
     def but(self, **changes: Any) -> "Opened":
@@ -92,6 +93,9 @@ class DataSettings(Reading):
     null finds it automatically, if there is one."""
     label_kind: Literal["auto", "classes", "measurements"] = "auto"
     """What the labels of a table are. auto recognises measurements, and cells with several labels."""
+    no_label: tuple[str, ...] | None = None
+    """The cells of a table, or the values of a raster, that mean no label. none: there are no further ones.
+    null asks about those that may as well be a class: null and unsorted in a table, and 0 in a raster."""
     labels: str | None = None
     """Folders: a table with a file name and a label in each row, and perhaps a split and a group. null uses
     metadata.csv if the folder has one, and none does not."""
@@ -191,6 +195,14 @@ class DataSettings(Reading):
     @classmethod
     def _listed(cls, value: Any) -> Any:
         return [name.strip() for name in str(value).split(",")] if isinstance(value, str | int) else value
+
+    @field_validator("no_label", mode="before")
+    @classmethod
+    def _marks(cls, value: Any) -> Any:
+        marks = str(value).split(",") if isinstance(value, str | int) else value
+        if not isinstance(marks, list | tuple):
+            return value
+        return [] if value == NONE else ["null" if mark is None else str(mark).strip() for mark in marks]
 
     @field_validator("layout")
     @classmethod

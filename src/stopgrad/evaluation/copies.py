@@ -1,4 +1,4 @@
-"""Count the test images that are copies of training images. They make an accuracy look better than it is.
+"""Find the test images that are copies of training images. They make an accuracy look better than it is.
 
 Vectors only suggest which training image to look at. The pixels of the two images decide.
 """
@@ -27,13 +27,13 @@ Images = list[Tensor] | Tensor
 
 
 class Copies(NamedTuple):
-    """Numbers of test images with the same pixels as a training image, and with nearly the same."""
+    """Which test images, bool (M,), have the same pixels as a training image, and which nearly the same."""
 
-    exact: int
-    near: int
+    exact: Tensor
+    near: Tensor
 
 
-def count_copies(
+def find_copies(
     test: Part, train: Part, queries: Tensor, bank: Tensor, device: torch.device | str = "cpu"
 ) -> Copies:
     """Compare each test image with its nearest training image, by their vectors (M, D) and (N, D).
@@ -43,7 +43,7 @@ def count_copies(
     """
     device = device if torch.device(device).type == "cuda" else "cpu"
     closeness, nearest = _nearest(queries, bank, device)
-    exact = near = 0
+    exact, near = torch.zeros(2, len(queries), dtype=torch.bool)
     pairs = _PAIRS if device == "cpu" or test.images is None else _PAIRS_ON_GPU
     for rows in closeness.argsort(descending=True, stable=True).split(pairs):
         first, second = (
@@ -52,7 +52,7 @@ def count_copies(
         )
         same = torch.tensor([torch.equal(*pair) for pair in zip(first, second, strict=True)])
         alike = ~same & (not isinstance(test, SamplePart) and likeness(first, second, device).cpu() > NEAR)
-        exact, near = exact + int(same.sum()), near + int(alike.sum())
+        exact[rows], near[rows] = same, alike
         if test.images is None and not (same | alike).any():
             break
     return Copies(exact, near)

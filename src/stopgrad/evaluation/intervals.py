@@ -107,3 +107,9 @@ def _independent(values: Tensor, groups: Tensor | None) -> float:
 def _student(count: float) -> float:
     """Return the half width of an interval in standard errors, for so many independent values."""
     return float(stdtrit(max(count - 1, 1), 0.975))
+
+
+def wins(hits: Tensor, others: Tensor, groups: Tensor | None = None) -> bool:
+    """Return whether hits (N,) are better than others by more than the standard error."""
+    lead = hits - others
+    return float(lead.mean()) > standard_error(lead, groups)

@@ -17,10 +17,10 @@ from stopgrad.config.schema import EvaluationSettings
 from stopgrad.data.parts import fixed_permutation
 from stopgrad.data.sources import Dataset
 from stopgrad.evaluation.balanced import balanced_accuracy, is_uneven
-from stopgrad.evaluation.copies import count_copies
 from stopgrad.evaluation.knn import knn_hits
 from stopgrad.evaluation.linear import ProbeResult, few_labels, limited_threads, linear_probe
 from stopgrad.evaluation.measures import Embedder
+from stopgrad.evaluation.scored import Scored
 from stopgrad.evaluation.shares import ALONE, Shares
 from stopgrad.methods.target_modules import TeacherTarget
 from stopgrad.networks.encoders import Encoder
@@ -95,14 +95,6 @@ class Probed:
             settings.knn_temperature, device,
         )  # fmt: skip
 
-    def copies(self, dataset: Dataset, device: torch.device | str = "cpu") -> dict[str, int] | None:
-        """Count the copies of labelled training images in the test part; None for sets with fixed parts."""
-        if dataset.partition is None:
-            return None
-        with phase("Looking for copies", kept=False):
-            found = count_copies(dataset.test, dataset.probe, self.test, self.fit, device)
-        return {**found._asdict(), "of": len(dataset.test)}
-
     def fit_probe(
         self, name: str, dataset: Dataset, settings: EvaluationSettings, device: torch.device | str = "cpu"
     ) -> ProbeResult | None:
@@ -138,20 +130,27 @@ class Probed:
 
 def probe_encoders(
     encoders: Sequence[Encoder], embedder: Embedder, dataset: Dataset, settings: EvaluationSettings
-) -> list[Probed | None]:
-    """Run kNN on the features of each encoder, and last on the pixels; all None without labels.
+) -> tuple[list[Probed | None], Scored]:
+    """Run kNN on the features of each encoder, and last on the pixels, for the test images that count.
 
-    All processes must call it together.
+    Without labels or such images, all are None. All processes must call it together.
     """
+    nothing: list[Probed | None] = [None] * (len(encoders) + 1)
     if dataset.probe.labels is None or dataset.test.labels is None:
-        return [None] * (len(encoders) + 1)
+        return nothing, Scored(torch.arange(len(dataset.test)), None)
     parts = (dataset.probe, dataset.val, dataset.test)
     with phase("Embedding all images", sum(map(len, parts))):
-        vectors = [embedder.features(encoders, part) for part in parts]
+        fit, val, test = (embedder.features(encoders, part) for part in parts)
+    scored = Scored.of(dataset, fit[-1], test[-1], embedder.device, embedder.shares)
+    if not len(scored.rows):
+        return nothing, scored
     with phase("Finding neighbours"):
-        *features, pixels = zip(*vectors, strict=True)
-        given = (dataset, settings, embedder.device, embedder.shares)
-        return [*(Probed.of(own, *given) for own in features), Probed.of(pixels, *given, PIXELS_TRIED)]
+        *features, pixels = zip(fit, val, (own[scored.rows] for own in test), strict=True)
+        given = (scored.applied(dataset), settings, embedder.device, embedder.shares)
+        return [
+            *(Probed.of(own, *given) for own in features),
+            Probed.of(pixels, *given, PIXELS_TRIED),
+        ], scored
 
 
 def probe_teacher(
@@ -184,8 +183,8 @@ def probe_features(
     ``linear_probe``. All values are None if there are no labels or the features are not finite. See also
     `BALANCED`.
     """
-    found = probe_encoders([encoder], embedder, dataset, settings)[:1]
-    return figures_of(found, dataset, settings, embedder.device)[0]
+    found, scored = probe_encoders([encoder], embedder, dataset, settings)
+    return figures_of(found[:1], scored.applied(dataset), settings, embedder.device)[0]
 
 
 def figures_of(

@@ -14,7 +14,7 @@ from torch import Tensor
 
 from stopgrad._utils.progress import phase
 from stopgrad.config.schema import EvaluationSettings
-from stopgrad.data.parts import Part, fixed_permutation
+from stopgrad.data.parts import Part, fixed_permutation, joined
 from stopgrad.data.sources import Dataset
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.balanced import is_uneven
@@ -23,8 +23,8 @@ from stopgrad.evaluation.intervals import Interval, gain, interval_of_accuracy, 
 from stopgrad.evaluation.knn import knn_hits
 from stopgrad.evaluation.linear import few_labels, untuned_hits
 from stopgrad.evaluation.measures import Embedder
-from stopgrad.evaluation.probes import PIXELS_TRIED, Probed, figures_from, fit_probes
-from stopgrad.evaluation.shares import ALONE
+from stopgrad.evaluation.probes import Probed, figures_from, fit_probes
+from stopgrad.evaluation.scored import Scored
 from stopgrad.networks.encoders import Encoder
 
 DRAWS = 5
@@ -148,6 +148,8 @@ class Review:
         further: the other labelled training images that the draws need.
         draws: amount of labels -> the rows of each draw, in ``probe`` followed by ``further``.
         fold_of: the fold of each image of ``probe``, ``val`` and ``test``; None without folds.
+        scored: the test images that count; see `without_copies`.
+        is_copy: like ``fold_of``, whether an image does not count in its fold.
     """
 
     dataset: Dataset
@@ -155,6 +157,8 @@ class Review:
     further: Part
     draws: dict[str, list[Tensor]]
     fold_of: Tensor | None
+    scored: Scored
+    is_copy: Tensor
 
     @classmethod
     def of(cls, whole: Dataset, settings: EvaluationSettings, asked: Asked) -> "Review":
@@ -170,7 +174,9 @@ class Review:
         places = torch.zeros(count, dtype=torch.int64)
         places[torch.cat([kept, further])] = torch.arange(len(drawn))
         draws = {amount: [places[rows] for rows in own] for amount, own in draws.items()}
-        review = cls(dataset, settings, whole.probe.take(further), draws, None)
+        scored = Scored(torch.arange(len(dataset.test)), None)
+        is_copy = torch.zeros(len(dataset.probe) + len(dataset.val) + len(dataset.test), dtype=torch.bool)
+        review = cls(dataset, settings, whole.probe.take(further), draws, None, scored, is_copy)
         read = None if dataset.partition is None else dataset.partition.to_dict()
         if not (count := asked.folds_on(len(dataset.test), read)):
             return review
@@ -183,9 +189,32 @@ class Review:
         with phase("Embedding all images", sum(map(len, parts))):
             return list(zip(*(embedder.features(encoders, part) for part in parts), strict=True))
 
+    def without_copies(self, pixels: Sequence[Tensor], device: torch.device) -> "Review":
+        """Leave out the images that are not `Scored`, given their ``pixels`` from `embed`.
+
+        Raises:
+            UsageError: if no test image is left.
+        """
+        scored = Scored.of(self.dataset, pixels[0], pixels[2], device)
+        if not len(scored.rows):
+            raise UsageError(
+                f"all {len(self.dataset.test):,} test images are copies of training images, or unreadable; "
+                "keep related images in one split with data.group, or give other images"
+            )
+        if self.fold_of is None:
+            return replace(self, scored=scored)
+        images, vectors = joined(self._parts), torch.cat(list(pixels[:3]))
+        is_copy = torch.ones_like(self.is_copy)
+        for fold in self.fold_of[self.fold_of >= 0].unique():
+            held, rest = (torch.nonzero(rows)[:, 0] for rows in (self.fold_of == fold, self.fold_of != fold))
+            split = replace(self.dataset, probe=images.take(rest), test=images.take(held))
+            is_copy[held[Scored.of(split, vectors[rest], vectors[held], device).rows]] = False
+        return replace(self, scored=scored, is_copy=is_copy, fold_of=None if is_copy.all() else self.fold_of)
+
     def scores(self, vectors: Sequence[Tensor], device: torch.device, matrix: Tensor | None = None) -> Scores:
         """Score one encoder by its vectors from `embed`. ``matrix`` is `Probed.label_matrix`."""
-        dataset, settings = self.dataset, self.settings
+        dataset, settings, of_all = self.scored.applied(self.dataset), self.settings, vectors[:3]
+        vectors = [*vectors[:2], vectors[2][self.scored.rows], *vectors[3:]]
         with phase("Finding neighbours"):
             probed = Probed.of(vectors[:3], dataset, settings, device)
         probed = probed and replace(probed, label_matrix=matrix)
@@ -197,9 +226,9 @@ class Review:
         if "linear_probe" in fitted:
             right["linear_probe"] = fitted["linear_probe"].hits[None]
         with phase("Fitting further probes", kept=False):
-            right |= self._from_few(vectors, device, matrix)
+            right |= self._from_few(vectors, _labels(test), device, matrix)
             hits = {name: Hits(own, test.groups, test.labels) for name, own in right.items()}
-            hits |= self._over_folds(torch.cat(list(vectors[:3])), device) if self.fold_of is not None else {}
+            hits |= self._over_folds(torch.cat(list(of_all)), device) if self.fold_of is not None else {}
         balanced = {name + BALANCED: own for name, own in hits.items()} if is_uneven(dataset) else {}
         return Scores(figures, {name: own._replace(labels=None) for name, own in hits.items()} | balanced)
 
@@ -213,17 +242,14 @@ class Review:
         return torch.cat(list(map(_labels, self._parts))), torch.cat(groups) if len(groups) == 3 else None
 
     def _from_few(
-        self, vectors: Sequence[Tensor], device: torch.device, matrix: Tensor | None
+        self, vectors: Sequence[Tensor], truth: Tensor, device: torch.device, matrix: Tensor | None
     ) -> dict[str, Tensor]:
         if not self.draws:
             return {}
         bank, test = torch.cat([vectors[0], *vectors[3:]]), vectors[2]
         if matrix is not None:
             bank, test = ((x.double() @ matrix.cpu().double().inverse()).float() for x in (bank, test))
-        labels, truth = (
-            torch.cat([_labels(self.dataset.probe), _labels(self.further)]),
-            _labels(self._parts[2]),
-        )
+        labels = torch.cat([_labels(self.dataset.probe), _labels(self.further)])
         return {
             FEW + amount: torch.stack(
                 [
@@ -244,6 +270,7 @@ class Review:
             k, temperature = min(self.settings.knn_k, int(rest.sum())), self.settings.knn_temperature
             right[0, held] = knn_hits(*scored, *bank, int(labels.max()) + 1, k, temperature, device)
             right[1, held] = untuned_hits(*bank, *scored, vectors[rest], device)
+        known &= ~self.is_copy
         return {
             OVER_FOLDS + name: Hits(
                 own[known][None], None if groups is None else groups[known], labels[known]
@@ -270,13 +297,13 @@ def probe_with_copies(
     """
     review, device = Review.of(dataset, settings, asked), embedder.device
     own, *vectors, pixels = review.embed([encoder, *others.values()], embedder)
+    review = review.without_copies(pixels, device)
     scores = {RUN: review.scores(own, device, label_matrix)}
     quick = replace(review, settings=settings.but(raw=False))
     scores |= {name: quick.scores(one, device) for name, one in zip(others, vectors, strict=True)}
-    plain = Probed.of(pixels[:3], review.dataset, settings, device, ALONE, PIXELS_TRIED)
     found = {
         **scores[RUN].figures,
-        "copies": plain and plain.copies(review.dataset, device),
+        "copies": review.scored.copies,
         "scores": {
             of: {name: hits.accuracy()._asdict() for name, hits in one.hits.items()}
             for of, one in scores.items()
@@ -287,8 +314,10 @@ def probe_with_copies(
         found["gain"] = {
             name: after[name].gain_over(before[name])._asdict() for name in after if name in before
         }
+    if len(review.scored.rows) < len(dataset.test):
+        found["test_images"] = len(review.scored.rows)
     if review.draws:
         found["few_labels"] = {amount: len(rows[0]) for amount, rows in review.draws.items()}
     if review.fold_of is not None:
-        found["folds"] = {"count": int(review.fold_of.max()) + 1, "images": int((review.fold_of >= 0).sum())}
+        found["folds"] = {"count": int(review.fold_of.max()) + 1, "images": int((~review.is_copy).sum())}
     return found

@@ -56,24 +56,18 @@ def bands_for(wanted: Sequence[str], stored: Names) -> list[int] | None:
     return bands if all(bands) else None
 
 
-def are_misplaced(wanted: Sequence[str], used: Names, stored: Names) -> bool:
-    """Whether a file has one of the wanted channels, but another would be used in its place."""
-    pairs = zip(wanted, used, strict=False)
-    return any(bands_for([name], stored) not in (None, bands_for([found], stored)) for name, found in pairs)
-
-
 def bands_like(file: str | IO[bytes], part: Part, settings: DataSettings) -> list[int] | None:
     """Return the ``data.bands`` that give a file the channels of some images, if its own would not.
 
     Raises:
-        UsageError: if a channel is missing, and others are in the wrong place.
+        UsageError: if a channel is missing.
     """
     if not _is_tiff(file) or not (names := _names_in(file)):
         return None
     if (stored := stored_channels(part, settings)) is None or stored == names:
         return None
     bands = bands_for(wanted := in_use(stored, settings), names)
-    if bands is None and are_misplaced(wanted, in_use(names, settings), names):
+    if bands is None:
         raise UsageError(f"the picture has the channels {listed(names)}, but needs {listed(wanted)}")
     return bands
 

@@ -8,7 +8,6 @@ import torch
 from numpy.typing import NDArray
 
 from stopgrad._utils.progress import phase
-from stopgrad.adaptation.labels import USUAL, Stretch
 from stopgrad.classifiers import trust
 from stopgrad.classifiers._joined_groups import MOST_JOINED, are_most_joined, joined_groups
 from stopgrad.classifiers.cascade import Gate
@@ -21,6 +20,7 @@ from stopgrad.classifiers.regression import fit_assessed
 from stopgrad.data.usual_names import counted
 from stopgrad.jobs.images import EmbeddedImages
 from stopgrad.labels.known import KnownLabels
+from stopgrad.migrations.stretches import USUAL, Stretch
 from stopgrad.stored.run import Run
 
 UNFAMILIAR, DOUBTFUL, UNREADABLE, UNSURE = "unfamiliar", "doubtful label", "unreadable", "unsure"
@@ -135,7 +135,9 @@ def stretched_of(embedded: EmbeddedImages, known: KnownLabels) -> Stretched | No
     stretch = Stretch(**chosen) if chosen else USUAL
     if len(run.label_matrix) != embedded.vectors.shape[1] or not stretch.share:
         return None
-    return Stretched(torch.from_numpy(run.label_matrix), stretch.solve, known.inherited)
+    matrix = torch.from_numpy(run.label_matrix)
+    is_unchanged = torch.equal(matrix, torch.eye(len(matrix)))  # the labels have only chosen among heads
+    return Stretched(matrix, (lambda *_: matrix) if is_unchanged else stretch.solve, known.inherited)
 
 
 def _values(embedded: EmbeddedImages, known: KnownLabels, values: NDArray[np.float64]) -> Predictions:

@@ -12,7 +12,7 @@ from torch import nn
 from stopgrad._utils.caller import state_kept
 from stopgrad._utils.frozen import refuse_subclasses
 from stopgrad._utils.paths import names_checked
-from stopgrad._utils.progress import display, warn
+from stopgrad._utils.progress import display
 from stopgrad.config import flags
 from stopgrad.config.parse import merge
 from stopgrad.config.schema import RunSettings
@@ -105,8 +105,10 @@ class Inputs:
             record = Record.of_run(self.loaded, whole, changed=self.data)
             return with_present_labels(record, self.loaded.folder, settings)
         except (UsageError, OSError) as error:
-            warn(f"{self.run} uses the labels that it was made with: {first_line(error)}")
-            return settings
+            raise UsageError(
+                f"{self.run}: its labels cannot be read ({first_line(error)}); to do without them, add "
+                "--labels none"
+            ) from error
 
     @property
     def from_python(self) -> bool:
@@ -199,4 +201,7 @@ def data_settings(loaded: LoadedRun, data: Data) -> DataSettings:
     if not place.keys() & {"name", "dir"}:
         loaded.whereabouts.check_images()
     settings = run_data(loaded.folder, own, asked, changes)
+    if place and settings.opened.splits is None:
+        inherited = frozenset({"bands", "range", "layout"} - changes.keys())
+        settings = settings.but(opened=settings.opened.but(inherited=inherited))
     return settings.fitted(loaded.embedder.resize.fit) if settings.image_size else settings

@@ -13,7 +13,7 @@ from stopgrad.data.labels.tracking.choices import Choices
 from stopgrad.data.objects.store import Objects
 from stopgrad.data.tiles.store import Tiles
 from stopgrad.errors import UsageError
-from stopgrad.jobs.channels import are_misplaced, bands_for, in_use, listed, stored_channels
+from stopgrad.jobs.channels import bands_for, in_use, listed, stored_channels
 from stopgrad.jobs.images import ImageSource
 from stopgrad.labels.known import KnownLabels
 from stopgrad.labels.places import Places
@@ -101,7 +101,7 @@ class ModelMetadata:
         """Return other ``data.bands``, if the files need them and the user's have not been chosen.
 
         Raises:
-            UsageError: if a channel is missing, and others are in the wrong place.
+            UsageError: if a channel is missing, or its name differs, and the user has not chosen bands.
         """
         if not self.channels or (stored := stored_channels(source.images.part, source.settings)) is None:
             return None
@@ -114,8 +114,11 @@ class ModelMetadata:
         if not are_chosen and (bands := bands_for(self.channels, stored)):
             notes.append(f"{differ}; they were read with data.bands={','.join(map(str, bands))}")
             return bands
-        if not are_chosen and are_misplaced(self.channels, used, stored):
-            raise UsageError(f"{differ}; give their order with --set data.bands=...")
+        if not are_chosen:
+            example = ",".join(map(str, bands_for(used, stored) or ()))
+            raise UsageError(
+                f"{differ}; if only their names differ, give their order, as in --set data.bands={example}"
+            )
         notes.append(differ)
         return None
 

@@ -176,8 +176,10 @@ def _of_run(run: str, inputs: Inputs, asked: Asked, before: bool, data: Mapping[
         about["solved"] = True
         if AS_TRAINED not in others:  # the gain would be that of the layer too
             figures.pop("gain", None)
+    tested = {"test_images": figures["test_images"]} if "test_images" in figures else {}
     read = what_was_read(dataset, embedder.resize.fit)
-    return Accuracies(about | figures | said, read=read, skipped=[asdict(file) for file in dataset.skipped])
+    skipped = [asdict(file) for file in dataset.skipped]
+    return Accuracies(about | figures | said | tested, read=read, skipped=skipped)
 
 
 def _of_checkpoint(

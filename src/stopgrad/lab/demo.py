@@ -202,13 +202,13 @@ def _adapt(data: str, run: Path) -> Row:
     from stopgrad.networks.hub import Unreachable
 
     adapt = partial(jobs.adapt, data, run, views=1, choose_by="rule", quiet=True)
-    if data != f"{DIGITS}:":
-        return adapt(images=OF_FOLDER)
+    are_digits = data == f"{DIGITS}:"
     try:
-        summary = adapt(images=OF_DIGITS, sources=FOR_DIGITS)
-    except Unreachable:
-        summary = adapt(images=OF_DIGITS, sources=FOR_DIGITS[1:])
-    return {**summary, "to_classes": classify_digits(run)}
+        summary = adapt(images=OF_DIGITS, sources=FOR_DIGITS) if are_digits else adapt(images=OF_FOLDER)
+    except Unreachable:  # a footnote says so
+        patches = FOR_DIGITS[1:] if are_digits else [{"weights": "patches"}]
+        summary = adapt(images=OF_DIGITS if are_digits else OF_FOLDER, sources=patches)
+    return {**summary, "to_classes": classify_digits(run)} if are_digits else summary
 
 
 def _footnotes(folder: Path, counts: _Counts) -> list[str]:

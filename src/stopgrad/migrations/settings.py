@@ -31,7 +31,7 @@ ADDED_TO_TILED: dict[int, dict[str, Any]] = {
     5: {"data": {"most_nodata": 1, "most_glass": 1, "pixel_size": 0, "label_boxes": False}}
 }
 ADDED_TO_SCENES: dict[int, dict[str, Any]] = {8: {"data": {"position_rules": 1}}}
-ADDED = {2: ADDED_IN_2, 3: ADDED_IN_3, 4: ADDED_IN_4}
+ADDED = {2: ADDED_IN_2, 3: ADDED_IN_3, 4: ADDED_IN_4, 8: {"data": {"no_label": ["null", "unsorted"]}}}
 REMOVED_FROM_DATA = ("guess_code_page",)
 """Settings of format 7 without which every run reads the same."""
 

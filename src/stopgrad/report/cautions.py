@@ -10,20 +10,26 @@ def cautions(result: JsonObject) -> list[str]:
     """Return sentences about the accuracy in a run's summary, or in the result of a probe."""
     batches = (result.get("adapted") or {}).get("batches")
     said = [*batches["says"], *filter(None, [batches["warning"]])] if batches else []
+    read, copies = result.get("read") or {}, result.get("copies") or {}
+    if count := copies.get("left_out"):
+        said.append(
+            f"{count:,} of {copies['of']:,} test images are copies of training images ({copies['exact']:,} "
+            f"exact, {copies['near']:,} near), and are not scored. data.group keeps related images in one "
+            "split."
+        )
     if result.get("knn") is None:
         return said
-    read, copies = result.get("read") or {}, result.get("copies") or {}
     balanced = result.get("knn_balanced")
     if balanced is not None and abs(balanced - result["knn"]) >= 0.01:
         said.append(
             f"The classes are uneven: the balanced accuracy, in which each counts the same, is "
             f"{100 * balanced:.1f} %."
         )
-    if count := copies.get("exact", 0) + copies.get("near", 0):
+    if not count and (count := copies.get("exact", 0) + copies.get("near", 0)):  # an earlier release's score
         said.append(
             f"Copies of training images are among the test images: at least {count:,} of {copies['of']:,} "
             f"({copies['exact']:,} exact, {copies['near']:,} near), so the accuracy may be too high. "
-            "data.group keeps related images in one split."
+            "stopgrad probe scores the run without them."
         )
     if read and (tested := result.get("test_images") or read["splits"]["test"]) < FEW_TESTED:
         more = "" if "test" in read["given"] else "; data.held_out sets their share"

@@ -81,7 +81,7 @@ def newest(run: Path) -> Path:
 def tell_newest(run: Path) -> None:
     """Say so if another run replaces this one."""
     if (newer := newest(run)) != run:
-        warn(f"{run} was improved in stopgrad label; the newer run is {newer}")
+        warn(f"{run} was improved with your labels; the newer run is {newer}")
 
 
 def are_related(run: Path, other: Path) -> bool:

@@ -192,7 +192,7 @@ class Run:
 
     @property
     def fallback_notes(self) -> list[str]:
-        """What `adapt` has noted about default networks that it could not download, and did without."""
+        """What an earlier release has noted about default networks that it could not download."""
         adapted: Any = self.summary.get("adapted") or {}
         return [note for note in adapted.get("notes", ()) if note.startswith("Could not get ")]
 

@@ -6,7 +6,7 @@ All choices are made on training and validation images. The test part is read on
 import logging
 import math
 import statistics
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, Sequence, Set
 from dataclasses import asdict, replace
 from itertools import pairwise
 from typing import Any, Literal
@@ -104,14 +104,22 @@ def evaluate_run(
         nodes = measured.nodes
         others: dict[Candidate, Learner] = {k: one for k, one in learners.items() if k != "trained"}
         qualities = {"trained": measured.quality, **_qualities(others, embedder, shown, views)}
-        judged: dict[Candidate, Tensor] = {}
-        if dataset.val.labels is None and "start" in learners:
-            chosen_on = materialise(dataset.val, own.images, embedder.size)
-            judged = _qualities(learners, embedder, chosen_on, views)
         spread = _spread(embedder.embed_evaluating(learners[bare], shown).z) if bare in learners else {}
-    *vectors, pixels = probe_encoders([one.encoder for one in learners.values()], embedder, dataset, own)
+    (*vectors, pixels), scored = probe_encoders(
+        [one.encoder for one in learners.values()], embedder, dataset, own
+    )
+    whole, is_scored = dataset, len(scored.rows) > 0
+    dataset = scored.applied(dataset) if is_scored else dataset
     probed = dict(zip(learners, vectors, strict=True))
-    taught = [] if teacher is None else [probe_teacher(teacher, embedder, dataset, own)]
+    taught = (
+        [] if teacher is None else [probe_teacher(teacher, embedder, dataset, own) if is_scored else None]
+    )
+    judged: dict[Candidate, Tensor] = {}
+    if (dataset.val.labels is None or not is_scored) and "start" in learners:
+        with phase("Comparing with the start"):
+            judged = _qualities(
+                learners, embedder, materialise(dataset.val, own.images, embedder.size), views
+            )
     if embedder.shares.rank != 0:
         return {}
     run = Run(folder.path)
@@ -136,13 +144,17 @@ def evaluate_run(
     result = Prepared(learners[exported].encoder, dataset.mean, dataset.std)
     minutes = minutes_of(run, settings.batch_size)
     groups = (shown if probed[exported] is None else dataset.test).groups
+    published = None
+    if finite and is_scored:
+        left_out = set() if dataset is whole else {*whole.test.ids} - {*dataset.test.ids}
+        published = _published(result, settings, device, comparison, seen_labels, module, left_out)
     outcome = Outcome(
         epochs=run.epochs[-1]["epoch"] if run.epochs else 0,
-        test_images=len(dataset.test),
+        test_images=len(scored.rows),
         compiled=compiled,
         images_per_second=throughput_of(run),
         loss=loss,
-        copies=None if pixels is None else pixels.copies(dataset, device),
+        copies=scored.copies,
         learned=_learned(
             probed[exported], probed.get(bare), qualities[exported], qualities.get(bare), minutes, groups
         ),
@@ -151,7 +163,7 @@ def evaluate_run(
         rescues=[asdict(rescue) for rescue in read_rescues(folder)[0]],
         trained=figures["trained"],
         start=figures.get("start", figures.get("teacher")),
-        published=_published(result, settings, device, comparison, seen_labels, module) if finite else None,
+        published=published,
         teacher=figures.get("teacher"),
         untrained=figures.get("untrained"),
         raw_pixels=None if pixels is None else {"knn": pixels.knn},
@@ -159,7 +171,7 @@ def evaluate_run(
     scores = {k: value for k, value in figures[exported].items() if k in (*ACCURACIES, *BALANCED, "quality")}
     diagnosis = run.diagnosis_with({**scores, **outcome, **nodes})
     summary = write_summary(
-        folder, settings, dataset, figures=scores, nodes=nodes, diagnosis=diagnosis, outcome=outcome
+        folder, settings, whole, figures=scores, nodes=nodes, diagnosis=diagnosis, outcome=outcome
     )
     save_embedding(folder, pictures, embedder.size, dataset, embedding.h, embedding.z)
     if finite:
@@ -175,6 +187,7 @@ def _published(
     seconds: float,
     seen_labels: Sequence[SeenLabels],
     module: nn.Module | None,
+    left_out: Set[str],
 ) -> dict[str, Any] | None:
     """Compare the exported encoder with the frozen network, on images that are not shrunk."""
     if (published := published_start(settings)) is None:
@@ -183,6 +196,9 @@ def _published(
     try:
         originals = load_dataset(settings.data.but(image_size=None), in_memory=False)
         originals = without_seen_labels(seen_labels, settings.data, originals)
+        if left_out:
+            rows = [row for row, name in enumerate(originals.test.ids) if name not in left_out]
+            originals = replace(originals, test=originals.test.take(torch.tensor(rows)))
         passes = Passes(device, settings.data.workers)
         return compare_with_published(result, published, originals, settings.evaluation, passes, seconds)
     except UsageError as error:  # the training must not be lost because a file has moved since it began

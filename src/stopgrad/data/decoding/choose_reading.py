@@ -46,6 +46,8 @@ class FileContents:
         says: bands, number types and range, in one line.
         warnings: what is left out of the files, or may be read wrongly.
         losses: what the range takes from the sample, and from all images that are decoded later.
+        questions: as in `Found`.
+        measured: those of the settings ``bands`` and ``range`` that the user has left to the files.
     """
 
     decided: dict[str, Any] = field(default_factory=dict)
@@ -53,6 +55,8 @@ class FileContents:
     says: str = ""
     warnings: tuple[str, ...] = ()
     losses: RangeLosses | None = None
+    questions: dict[str, str] = field(default_factory=dict)
+    measured: tuple[str, ...] = ()
 
 
 def settle(store: Store, checks: Checks, rows: Ints, settings: DataSettings) -> FileContents:
@@ -89,7 +93,11 @@ def settle(store: Store, checks: Checks, rows: Ints, settings: DataSettings) -> 
     if reading.nodata and any(not form.type for form in files.groups):
         warnings.append("data.nodata is not applied to 8-bit images")
     decided = {name: value for name, value in reading if value != getattr(settings, name)}
-    return FileContents(decided, unfit, files.describe(reading), tuple(warnings), files.losses(reading))
+    losses, questions = files.losses(reading), files.about_bands(reading)
+    if losses is not None and (question := losses.question(reading.range)):
+        questions["range"] = question
+    measured = ("bands",) * (settings.channels is None) + ("range",) * (settings.range is None)
+    return FileContents(decided, unfit, files.describe(reading), tuple(warnings), losses, questions, measured)
 
 
 def tables_among(store: Store, checks: Checks, rows: Ints) -> dict[int, str]:
@@ -304,6 +312,17 @@ class _Files:
                     f"{_from_to(given)}, so they may be nearly blank"
                 )
         return warnings
+
+    def about_bands(self, reading: Reading) -> dict[str, str]:
+        """Return the question which bands to use, if some files have more than are read."""
+        for form, rows in self.groups.items():
+            if "bands" in form.losses(reading):
+                first = ",".join(map(str, range(1, reading.count + 1)))
+                return {
+                    "bands": f"{self.store.name(int(rows[0]))} has {form.under(reading).bands} bands, but "
+                    f"{reading.count} are used; say which, as in --set data.bands={first}"
+                }
+        return {}
 
     def left_out(self, reading: Reading) -> list[str]:
         """Return a warning for each way in which files hold more than is read."""

@@ -1,5 +1,6 @@
 """Count what a range takes from images: values that are clipped, and images that it leaves nearly flat."""
 
+import json
 import logging
 from collections.abc import Callable
 from typing import NamedTuple
@@ -7,6 +8,7 @@ from typing import NamedTuple
 import numpy as np
 import torch
 
+from stopgrad._utils.shell import quote
 from stopgrad.data.decoding.ranges import Floats, envelope
 from stopgrad.data.decoding.reading import Spans
 from stopgrad.data.usual_names import some
@@ -15,6 +17,8 @@ log = logging.getLogger(__name__)
 
 MOST_CLIPPED = 0.1
 """An image is reported if a larger share of one of its bands is clipped."""
+FEW_CLIPPED = 0.02
+"""If a larger share of the images is clipped, and more than one, the user must choose the range."""
 FEWEST_LEVELS = 20
 """An image is flattened if no band keeps so many of the 256 levels. 12 bits in a range of 16 keep 16."""
 _MARGIN = 0.02
@@ -82,6 +86,18 @@ class RangeLosses:
     def of_row(self, row: int) -> tuple[float, ...]:
         """Return the `RangeLoss` of a row as numbers; NaN if it was not measured."""
         return tuple(self._losses[row].tolist())
+
+    def question(self, used: object) -> str | None:
+        """Return the message that asks for a range, if the ``used`` one clips more than a few images."""
+        shares = self._losses.numpy()[:, 0]
+        rows, measured = np.flatnonzero(shares > MOST_CLIPPED), np.count_nonzero(~np.isnan(shares))
+        if len(rows) <= max(1, FEW_CLIPPED * measured):
+            return None
+        return (
+            f"the range clips {len(rows):,} of {measured:,} measured images, such as "
+            f"{self._name(int(rows[0]))}; to give each image its own, add --set data.range=image; to accept "
+            "the clipping, add --set " + quote(f"data.range={json.dumps(used, separators=(',', ': '))}")
+        )
 
     def notes(self) -> list[str]:
         """Return a line on the clipped images and one on the flattened ones, if there are any."""

@@ -96,6 +96,8 @@ def find_folder(settings: DataSettings) -> Found:
         store, checks, used = index.store, index.checks, rows
         notes += [*channel_notes, *suggested_tiles(index, rows)]
     found = Found.unlabelled(store, checks, used, (*index.skipped, *skipped), (*notes, *layout.notes))
+    if layout.question and not settings.objects:
+        found = replace(found, questions={"layout": layout.question})
     return with_labels(found, ImageFolders(index, rows.tolist(), members, layout), settings)
 
 

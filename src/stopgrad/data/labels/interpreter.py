@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
+from stopgrad._utils.shell import quote
 from stopgrad.data.labels.label_kinds import (
     are_many_numbers,
     are_measurements,
@@ -28,6 +29,8 @@ from stopgrad.stored.answers import SKIPPED
 
 EMPTY = UNLABELLED | {"", "na", "n/a", "#n/a", "<na>", "nan", "null", "\\n", "?", "-", "–", "—", "{}", "[]"}
 """Cells that stand for no value. "none" and "unknown" are often classes."""
+DOUBTFUL = frozenset({"null", "Null", "unsorted", "Unsorted"})
+"""Cells that may as well be classes, such as a genotype or a control. Databases write NULL."""
 FEW_LISTS = 0.1
 """Up to this share of the images may have several labels. The labels of the others are then classes."""
 _MINUS_ONE = re.compile(r"-1([.,]0*|[eE]\+00)?")
@@ -148,6 +151,8 @@ class LabelTable:
             answers: as in `Rows`.
             typed: the settings, if a person may have typed the labels. Doubts and slips are then no classes.
         """
+        if typed is not None and "label" in self.columns:
+            _take_marks(self, typed.no_label)
         labels, first_note = self.columns.get("label", {}), len(self.notes)
         are_open = kind == "measurements" or not set(labels.values()) <= set(self.classes.values())
         for role in ("label", "group", "batch"):
@@ -276,6 +281,22 @@ def grade_of(cell: str, others: Iterable[str]) -> str:
     if _MINUS_ONE.fullmatch(cell) and all(map(_GRADE.fullmatch, others)):
         return "-1"
     return "-" if cell == "-" and any(other.endswith("+") for other in others) else ""
+
+
+def _take_marks(table: LabelTable, no_label: Collection[str] | None) -> None:
+    """Follow ``data.no_label``; `UsageError` if it is open, and a cell is `DOUBTFUL`."""
+    labels, marks = table.columns["label"], set(map(str.casefold, no_label or ()))
+    doubtful = {row: cell for row, cell in table.blank.items() if cell in DOUBTFUL}
+    if doubtful and no_label is None:
+        cells = ",".join(sorted(set(map(str.casefold, doubtful.values()))))
+        raise UsageError(
+            f"the label {cells} may be a class or no label; add --set data.no_label=none for a class, or "
+            f"else --set {quote(f'data.no_label=[{cells}]')}"
+        )
+    for row, cell in (labels | doubtful).items() if marks or doubtful else ():
+        source, target = (labels, table.blank) if cell.casefold() in marks else (table.blank, labels)
+        source.pop(row, None)
+        target[row] = cell
 
 
 def _take_typed(table: LabelTable, settings: DataSettings, lists: bool) -> None:

@@ -320,6 +320,8 @@ def _trainable(found: Found, settings: DataSettings) -> Partition:
         return _partitions[found]
     found.require("train", FEWEST)
     is_new = settings.opened.splits is None and settings.options.tools
+    if is_new:
+        found.ask(["layout", *found.contents.measured])
     if is_new and settings.labels not in (None, NONE) and settings.label_kind != "classes":
         check_repeats([found.names[at] for at in found.label[found.label >= 0]], len(found.store))
     partition = _divide(found, settings)
@@ -372,6 +374,8 @@ def _find(settings: DataSettings) -> tuple[DataSettings, LoadedData | Found]:
             found = legacy_rules.without_damaged(found, settings)
         elif found.contents.losses is None:  # these count what each data set has decoded
             kept[key] = found
+    if isinstance(found, Found):
+        found.ask(settings.opened.inherited)
     return settings.model_copy(update=_decided(found, settings)), found
 
 

@@ -43,6 +43,8 @@ def divide(found: Found, settings: DataSettings, kept: Split | None = None) -> P
         divided = _divide(found, settings, kept, labelled=False)
         what = "images" if found.group is None else "groups (see data.group)"
         why = f"the classes have too few {what} to hold some out"
+        if kept is not None and (kept[found.label >= 0] == TRAIN).any():
+            why = f"the run has trained on too many of the labelled {what}"
     elif not labelled and (found.label >= 0).any():
         why = "the training images have fewer than two classes"
     else:
@@ -101,7 +103,9 @@ def _divide(found: Found, settings: DataSettings, kept: Split | None, labelled: 
     split = split_by_row(found.rows, count)
     # a unit is a group, or an image without one
     unit = found.units
-    if found.group is not None:
+    if found.group is not None and found.groups_are_guessed:
+        notes += _drop_shared(found, split) if labelled else ()
+    elif found.group is not None:
         _check_groups(found, split)
     usable = found.label >= 0 if labelled else np.ones(count, bool)
     if labelled:
@@ -130,8 +134,11 @@ def _divide(found: Found, settings: DataSettings, kept: Split | None, labelled: 
     if labelled:
         unknown = pool & (split != TRAIN) & ~np.isin(found.label, _labels(found, split == TRAIN))
         split[unknown] = UNUSED
-    if kept is not None and (seen := int(((kept == TRAIN) & (split == TEST)).sum())):
-        notes.append(f"the run has trained on {counted(seen)} of this test part")
+    if labelled and kept is not None:
+        seen = (split == TEST) & np.isin(unit, unit[kept == TRAIN])
+        split[seen] = UNUSED
+        if seen.any():
+            notes.append(f"{counted(int(seen.sum()))} of test left out, because the run has trained on them")
     rows = _rows(split)
     train = rows["train"]
     rows["train"] = train[np.lexsort((order[train], ~usable[train]))]  # `limit` takes the first ones
@@ -213,6 +220,20 @@ def _drop_unknown(found: Found, split: Split) -> Iterable[str]:
             yield f"{counted(len(bare))} of {name} left out, without a label: {files}"
         if len(rows) and not (split == part).any():
             yield f"{name} is not labelled like train, so some training images replace it"
+
+
+def _drop_shared(found: Found, split: Split) -> Iterable[str]:
+    """Mark the held-out images of groups that another split has as unused, and yield notes about them."""
+    unit = found.units
+    for part, others in ((TEST, [TRAIN]), (VAL, [TRAIN, TEST])):
+        rows = np.flatnonzero((split == part) & np.isin(unit, unit[np.isin(split, others)]))
+        split[rows] = UNUSED
+        if len(rows):
+            replaced = "" if (split == part).any() else ", so some training images replace them"
+            yield (
+                f"{counted(len(rows))} of {SPLIT_NAMES[part]} left out, because another split has their "
+                f"patient or subfolder{replaced}; if only the names are the same, add --set data.group=none"
+            )
 
 
 def _check_groups(found: Found, split: Split) -> None:

@@ -10,8 +10,7 @@ from stopgrad.data.decoding.formats.dicom import GROUP_TAGS, hashed
 from stopgrad.data.files.caches.file_checks import Ints
 from stopgrad.data.labels.folders.folder_layout import FEWEST_GROUPS
 from stopgrad.data.settings import DataSettings
-from stopgrad.data.splits.partition import PARTS, split_by_row
-from stopgrad.data.usual_names import counted
+from stopgrad.data.splits.partition import split_by_row
 from stopgrad.errors import UsageError
 
 _NAMES_LOOKED_AT = 200
@@ -30,17 +29,15 @@ def with_patients(found: Found, settings: DataSettings) -> Found:
     patient = np.where(split >= 0, found.checks.groups[:, 0], 0)
     if not patient.any():
         return found
-    notes = [*found.notes, *_in_several_splits(found, patient), *_in_file_names(found, patient)]
-    # Splits that the source names are kept, since each may number its patients anew.
-    joined = _grouped(found, np.where(patient > 0, patient * len(PARTS) + split, 0))
-    if len(np.unique(joined.units[found.rows["train"]])) < FEWEST_GROUPS:
-        notes.append(
-            "the DICOM headers name too few patients to keep each in one split, so an accuracy may be too "
-            "high; if they are anonymised, add --set data.group=StudyInstanceUID"
-        )
+    notes, what = [*found.notes, *_in_file_names(found, patient)], "patients"
+    if len(np.unique(patient[patient > 0])) == 1:  # one patient, or one name for all who were anonymised
+        patient = np.where(split >= 0, found.checks.groups[:, GROUP_TAGS.index("StudyInstanceUID")], 0)
+        what = "studies"
+    if len(np.unique(patient[patient > 0])) < (2 if what == "patients" else FEWEST_GROUPS):
+        notes.append("the DICOM headers name only one patient, so an accuracy says nothing about others")
         return replace(found, notes=tuple(notes))
-    notes.append("the patients in the DICOM headers are groups (see data.group)")
-    return replace(joined, notes=tuple(notes))
+    notes.append(f"the {what} in the DICOM headers are groups (see data.group)")
+    return replace(_grouped(found, patient), notes=tuple(notes), groups_are_guessed=True)
 
 
 def _grouped(found: Found, keys: Ints) -> Found:
@@ -60,16 +57,6 @@ def _grouped(found: Found, keys: Ints) -> Found:
     group[rows] = numbers
     _, first = np.unique(merged, return_index=True)
     return replace(found, group=np.append(merged, -1)[group], group_names=[names[at] for at in first])
-
-
-def _in_several_splits(found: Found, patient: Ints) -> list[str]:
-    held = np.concatenate([patient[found.rows[name]] for name in ("val", "test")])
-    if not (count := int(np.count_nonzero(np.intersect1d(held, patient[found.rows["train"]])))):
-        return []
-    return [
-        f"the given splits have {counted(count, 'patient')} of the DICOM headers both in train and held out, "
-        "so the accuracy is too high; --set data.group=PatientID names such files"
-    ]
 
 
 def _in_file_names(found: Found, patient: Ints) -> list[str]:

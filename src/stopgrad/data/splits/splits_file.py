@@ -113,7 +113,7 @@ class Kept:
         )
         moved = there & (self.split != UNUSED) & (given[rows] != then) & (given[rows] != self.split)
         torn = np.zeros(len(rows), bool)
-        if found.group is not None:
+        if found.group is not None and not found.groups_are_guessed:
             group = np.where(there, found.group[rows], -1)
             held = (group >= 0) & (self.split != TRAIN)
             torn = held & np.isin(group, group[self.split == TRAIN])

@@ -28,7 +28,9 @@ def from_saved(
     if source is None or any(
         getattr(source.settings, key) != value for key, value in metadata.cutting.items()
     ):
-        source = ImageSource.unlabelled(inputs.with_data(data))
+        # with the names of its channels, the classifier chooses among the bands by itself
+        named = {"bands": inputs.loaded.reading.bands} if metadata.channels else {}
+        source = ImageSource.unlabelled(inputs.with_data(named | data))
     saved.check_encoder(file, source.loaded)
     metadata.check_objects(source)
     check_batches(source, data)

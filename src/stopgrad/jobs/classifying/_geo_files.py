@@ -62,6 +62,13 @@ def check_layers(out: Place, part: Part) -> None:
         )
     if out.suffix.lower() != GEOJSON or any(ground.is_mapped for ground in tiles.grounds.values()):
         require("rasterio", "geo")
+    unplaced = [scene for scene, one in tiles.grounds.items() if one.transform is not None and not one.crs]
+    if out.suffix.lower() == GEOJSON and unplaced:
+        raise UsageError(
+            f"--out {out}: GeoJSON needs longitude and latitude, but no reference system is known for "
+            f"{some(tiles.files.paths[scene] for scene in unplaced)}; put a .prj file beside the scene, or "
+            "write a .tif"
+        )
     scenes = (path for scene in tiles.grounds for path in paths_of(tiles.files, scene))
     if resolved(out) in map(resolved, scenes):
         raise UsageError(f"--out {out}: this is one of the scenes; choose another name")
@@ -80,19 +87,12 @@ def write_layers(
     Only GeoJSON in map coordinates holds several scenes. Otherwise each gets a file in the `MapFolder`.
     The ``order`` is that of `colours_of`.
     """
-    scenes, folder, notes = list(_scenes(part, columns)), MapFolder(out).place, []
+    scenes, folder = list(_scenes(part, columns)), MapFolder(out).place
     colours = {name: tuple(bytes.fromhex(colour[1:])) for name, colour in colours_of(classes, order).items()}
     is_geojson = out.suffix.lower() == GEOJSON
     files = [(folder / f"{scene.name}{out.suffix}", [scene]) for scene in scenes]
     if in_one_file := len(scenes) == 1 or (is_geojson and all(scene.ground.crs for scene in scenes)):
         files = [(out, scenes)]
-    unplaced = [one.name for one in scenes if one.ground.transform is not None and not one.ground.crs]
-    if is_geojson and unplaced:
-        notes.append(
-            f"no reference system is known for {some(unplaced)}, so the GeoJSON has the scene's own "
-            "coordinates, which a GIS misreads as longitude and latitude; put a .prj file beside the scene, "
-            "or write a .tif"
-        )
     if not in_one_file:
         results.remove(out)
     for file, members in files:
@@ -101,11 +101,7 @@ def write_layers(
         else:
             results.write(file, partial(_write_geotiff, members[0], colours))
             results.sidecar(file.with_name(f"{file.name}.aux.xml"), _legend(list(colours)))
-    return (
-        (out, notes)
-        if in_one_file
-        else (folder, [*notes, f"each scene has its own {out.suffix} in {folder}"])
-    )
+    return (out, []) if in_one_file else (folder, [f"each scene has its own {out.suffix} in {folder}"])
 
 
 def _scenes(part: Part, columns: Mapping[str, Sequence[Any]]) -> Iterator[_Scene]:

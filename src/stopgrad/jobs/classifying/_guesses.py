@@ -3,20 +3,24 @@
 import hashlib
 import json
 from contextlib import suppress
+from pathlib import Path
 
 import numpy as np
 
 from stopgrad._utils.shell import quote
-from stopgrad.adaptation.guesses import BORDERS, DETAIL, FEWEST, SYMMETRIES, LabelledPart
+from stopgrad.adaptation.guesses import BORDERS, DETAIL, FEWEST, SYMMETRIES, LabelledPart, named
 from stopgrad.adaptation.readapt import given_to, guesses_of, wrong_guesses
 from stopgrad.classifiers.labels import RANDOM, Ints
 from stopgrad.config.adapt import AdaptSettings
-from stopgrad.errors import UsageError
+from stopgrad.errors import UsageError, first_line
 from stopgrad.jobs.classifying._classification import Classification
 from stopgrad.jobs.fitting import Predictions
 from stopgrad.jobs.images import EmbeddedImages
+from stopgrad.jobs.inputs import Inputs, data_settings
 from stopgrad.labels.known import KnownLabels
 from stopgrad.networks.hub import is_at_hand
+from stopgrad.runs.lineage import newest, record_successor
+from stopgrad.stored.run import Run, RunFolder
 
 CONFUSED = 0.2
 """Share of images that are taken for another class before a guess is tested."""
@@ -43,28 +47,62 @@ def flag_cut_off(embedded: EmbeddedImages, predictions: Predictions) -> None:
     predictions.figures["cut_off"] = len(rows)
 
 
-def note_wrong_guesses(result: Classification) -> None:
-    """Test the run's guesses if classes are often confused.
+def without_wrong_guesses(result: Classification, inputs: Inputs) -> Path | None:
+    """Test the run's guesses if classes are often confused. If one is wrong, return a new run without it.
 
-    `classify` changes no encoder, so it names the command that does.
+    A trained encoder cannot be made again by itself, so the result gets a note that names the command.
     """
-    if result.known is None or not result.embedded.source.own or not result.predictions.model.classes:
-        return
+    source, wrong = result.embedded.source, frozenset[str]()
+    if result.known is None or not source.own or not result.predictions.model.classes:
+        return None
     with suppress(UsageError, KeyError):  # the summary names the guesses, and the encoder works without it
-        _note_details(result, result.known)
-        _note_symmetries(result, result.known)
+        wrong = _wrong_details(result, result.known) | _wrong_symmetries(result, result.known)
+    if not wrong:
+        return None
+    loaded, old = source.loaded, source.loaded.folder.path
+    if not isinstance(loaded.settings, AdaptSettings):
+        result.notes.append(
+            f"the encoder ignores {named(wrong)}, but they tell your classes apart; for an encoder that sees "
+            f"them, run: stopgrad finetune {quote(str(source.run))} --out NEW_RUN"
+        )
+        return None
+    from stopgrad.adaptation import refit  # most calls need not wait for these
+    from stopgrad.jobs.labelling.improving import next_run
+    from stopgrad.jobs.new_runs import write_report
+
+    new, inputs = next_run(old, "refit"), inputs.with_labels_apart()
+    try:
+        refit.run(loaded, data_settings(loaded, inputs.data), inputs.data, inputs.labels, new, wrong)
+    except (UsageError, OSError) as error:
+        raise UsageError(
+            f"{source.run} ignores {named(wrong)}, but they tell your classes apart, and it cannot be made "
+            f"again: {first_line(error)}"
+        ) from error
+    record_successor(old, new)
+    write_report(RunFolder(new))
+    return new
 
 
-def _note_details(result: Classification, known: KnownLabels) -> None:
+def corrected(run: Path) -> Path:
+    """Return the run that has replaced one whose guess was wrong, or else that run."""
+    newer = newest(run)
+    return (
+        newer
+        if newer != run and Run(newer).summary.get("adapted", {}).get("refit", {}).get("dropped")
+        else run
+    )
+
+
+def _wrong_details(result: Classification, known: KnownLabels) -> frozenset[str]:
     """The test takes seconds, so it is repeated only when the labels have doubled, or have really changed."""
     source, labels = result.embedded.source, known.labels
     loaded, settings = source.loaded, source.loaded.settings
     if not isinstance(settings, AdaptSettings) or DETAIL not in guesses_of(loaded):
-        return
+        return frozenset()
     columns = result.predictions.columns
     sure = [one for one, label in zip(columns["confidence"], columns["label"], strict=True) if label is None]
     if not sure or np.mean(sure) > 1 - CONFUSED or not is_at_hand(settings.sources[0].weights):
-        return
+        return frozenset()
     taught = np.where(labels.labelled_as(RANDOM), -1, labels.index)  # `refit` must come to the same result
     if len(np.unique(taught[taught >= 0])) < 2:
         taught = labels.index
@@ -78,44 +116,33 @@ def _note_details(result: Classification, known: KnownLabels) -> None:
     some = np.random.default_rng(0).permutation(np.flatnonzero(taught >= 0))[:WATCHED].tolist()
     watched = loaded.remembered(f"watched {about}", lambda: json.dumps([embedded.ids[row] for row in some]))
     rows = [embedded.row_of[name] for name in json.loads(watched) if name in embedded.row_of]
-    if loaded.remembered(f"{about} {_digest(embedded, taught, rows)}", tested) == str(True):
-        _advise(result, "leaves out fine details, but they tell your classes apart")
+    is_wrong = loaded.remembered(f"{about} {_digest(embedded, taught, rows)}", tested) == str(True)
+    return frozenset([DETAIL] * is_wrong)
 
 
-def _note_symmetries(result: Classification, known: KnownLabels) -> None:
+def _wrong_symmetries(result: Classification, known: KnownLabels) -> frozenset[str]:
     """Test the guessed flips and turns on the two classes that are most often confused."""
     source, figures = result.embedded.source, result.predictions.figures
     if not (confusions := figures.get("confusions")):
-        return
+        return frozenset()
     pair = sorted((confusions[0]["label"], confusions[0]["predicted"]))
     wrong = sum(one["images"] for one in confusions if sorted((one["label"], one["predicted"])) == pair)
     in_pair = np.isin(known.labels.index, [known.labels.classes.index(name) for name in pair])
     scored = in_pair & known.labels.labelled_as(RANDOM) if figures["scored_on"] == "random" else in_pair
     if wrong < max(FEWEST, CONFUSED * scored.sum()):
-        return
+        return frozenset()
     examples = LabelledPart(result.embedded.part, np.where(in_pair, known.labels.index, -1), known.groups)
     loaded = source.loaded
 
     def tested() -> str:
-        dropped = wrong_guesses(loaded, [examples], given={*BORDERS, DETAIL})
-        return " and ".join({"flip": "flips", "rotation": "turns"}[name] for name in sorted(dropped)) or NONE
+        return " ".join(sorted(wrong_guesses(loaded, [examples], given={*BORDERS, DETAIL}))) or NONE
 
     rows = np.flatnonzero(in_pair).tolist()
     groups = None if known.groups is None else known.groups[rows].tolist()
-    about = f"symmetries {_digest(result.embedded, known.labels.index, rows)} {groups}"
-    if (changes := loaded.remembered(about, tested)) != NONE:
-        _advise(result, f"ignores {changes}, but they tell '{pair[0]}' from '{pair[1]}'")
+    about = f"wrong symmetries {_digest(result.embedded, known.labels.index, rows)} {groups}"
+    return SYMMETRIES.intersection(loaded.remembered(about, tested).split())
 
 
 def _digest(embedded: EmbeddedImages, classes: Ints, rows: list[int]) -> str:
     """Return a text that changes with some images and their ``classes`` (N,). A name may be used again."""
     return hashlib.sha256(embedded.vectors[rows].numpy().tobytes() + classes[rows].tobytes()).hexdigest()
-
-
-def _advise(result: Classification, what: str) -> None:
-    source = result.embedded.source
-    command = "refit" if isinstance(source.loaded.settings, AdaptSettings) else "finetune"
-    run = quote(str(source.run))
-    result.notes.append(
-        f"the encoder {what}; for an encoder that sees them, run: stopgrad {command} {run} --out NEW_RUN"
-    )

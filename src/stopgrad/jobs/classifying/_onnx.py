@@ -1,6 +1,7 @@
 """Export a classifier or a regression together with its encoder."""
 
 import json
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -12,7 +13,9 @@ from torch import Tensor, nn
 from stopgrad._utils.extras import require
 from stopgrad.classifiers.model import Model
 from stopgrad.classifiers.shift import halved
+from stopgrad.data.decoding.decode import shrink_to
 from stopgrad.data.finding.data_names import folder_of
+from stopgrad.data.sources import Part
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.blocks import refuse_blocks
 from stopgrad.exports import export_encoder, sample_files
@@ -57,14 +60,16 @@ def export_onnx(model: Model, embedded: EmbeddedImages, path: Path, results: Res
         reading = reading.but(range=None)
     info = {"mean": loaded.facts.mean, "std": loaded.facts.std, "reading": reading}
     files = [] if root is None else sample_files(part, root)
+    if loaded.decodes_fast and _has_large_jpegs(part, loaded.embedder.size // 2):
+        raise UsageError(
+            "--onnx: this run decodes large JPEGs at a smaller size, which the file cannot; fine-tune again"
+        )
     with TemporaryDirectory() as folder:
         exported = export_encoder(loaded.encoder, Path(folder), "onnx", info, files, source.inputs.module)
         if Path(f"{exported.model}.data").exists():
             raise UsageError("--onnx: the encoder is too large for one file; export it with stopgrad export")
         encoder, described = onnx.load(exported.model), json.loads(exported.description.read_bytes())
         notes = exported.notes() if files else []
-    if loaded.decodes_fast and any(file.suffix.lower() in (".jpg", ".jpeg") for file in files):
-        notes.append("this run decodes large JPEGs at a smaller size, which the file cannot; fine-tune again")
     head = onnx.compose.add_prefix(_traced(model, embedded.vectors[:CHECKED]), "head/")
     # the outputs get their names back; onnx 1.17 would prefix them even with rename_outputs=False
     for output, name in zip(head.graph.output, model.outputs, strict=True):
@@ -82,6 +87,13 @@ def export_onnx(model: Model, embedded: EmbeddedImages, path: Path, results: Res
 
     results.write(path, write)
     return notes
+
+
+def _has_large_jpegs(part: Part, size: int) -> bool:
+    """Whether the decoder shrinks any of a sample of the JPEGs, for squares of twice this ``size``."""
+    rows = [row for row, name in enumerate(part.ids) if name.lower().endswith((".jpg", ".jpeg"))]
+    some = rows[:: max(1, len(rows) // CHECKED)]
+    return any(part.read(row, partial(shrink_to, size)).shape != part.read(row).shape for row in some)
 
 
 def _traced(model: Model, vectors: Tensor) -> Any:

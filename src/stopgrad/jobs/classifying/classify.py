@@ -12,7 +12,7 @@ from stopgrad.data.settings import NONE
 from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying._batches import compare_batches
 from stopgrad.jobs.classifying._from_labels import from_classifier, from_labels, keep
-from stopgrad.jobs.classifying._guesses import flag_cut_off, note_wrong_guesses
+from stopgrad.jobs.classifying._guesses import corrected, flag_cut_off, without_wrong_guesses
 from stopgrad.jobs.classifying._outputs import OutputFiles
 from stopgrad.jobs.classifying.classified import Classified
 from stopgrad.jobs.classifying.shares import Sums, add_shares
@@ -33,7 +33,8 @@ def classify(
     """Give every image a class, from however few labels. Measurements get a regression.
 
     The classifier is saved in the run, and is applied to later folders that have no labels. It is fitted
-    again first if the run's tables of labels have changed.
+    again first if the run's tables of labels have changed. If the labels show that an adapted encoder
+    ignores what tells the classes apart, a new run replaces it.
 
     Args:
         run: a run folder.
@@ -84,8 +85,13 @@ def classify(
     """
     with display(not quiet):
         changes = data_changes(data, tile=tile, objects=objects, batch=batch)
-        inputs = Inputs.open(run, changes, labels, device, model=model, exact=exact, lazily=True)
-        inputs = inputs.with_wishes(surroundings, measurements, exports=onnx is not None)
+        given, may_change = Path(run), classifier is None or str(classifier) == NONE
+
+        def opened(run: Path) -> Inputs:
+            inputs = Inputs.open(run, changes, labels, device, model=model, exact=exact, lazily=True)
+            return inputs.with_wishes(surroundings, measurements, exports=onnx is not None)
+
+        inputs = opened(corrected(given) if may_change else given)
         if align:
             classifier = _to_align(inputs, classifier)
         local_input(classifier)
@@ -94,16 +100,18 @@ def classify(
             outputs.spare(labels)
 
         if classifier is None or labels is not None or str(classifier) == NONE:
-            result = from_labels(
-                inputs, outputs, classifier, [second] if isinstance(second, str | Path) else second
-            )
+            others = [second] if isinstance(second, str | Path) else second
+            result = from_labels(inputs, outputs, classifier, others)
+            while may_change and (new := without_wrong_guesses(result, inputs)):
+                result = from_labels(inputs := opened(new), outputs, classifier, others)
         elif second:
             raise UsageError("second: a saved classifier reads no labels to compare with; add labels=...")
         else:
             result = from_classifier(Path(classifier), inputs, outputs, align)
         embedded, predictions, known = result.embedded, result.predictions, result.known
         flag_cut_off(embedded, predictions)
-        note_wrong_guesses(result)
+        if inputs.run != given:
+            result.notes.append(f"{given} ignores what tells your classes apart, so {inputs.run} replaces it")
         compare_batches(embedded, predictions, known, result.notes)
         add_shares(result, without, sums, however_many=bool(counts or sums or outputs.report))
 

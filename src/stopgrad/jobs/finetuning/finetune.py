@@ -1,24 +1,29 @@
 """`stopgrad finetune`: train a small network on a whole folder, from few labels."""
 
+import hashlib
 import json
+import os
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
+from numbers import Number
 from pathlib import Path
 from time import monotonic
 from typing import Any
 
+import numpy as np
 from torch import nn
 
 from stopgrad._utils.files import json_lines, to_json
 from stopgrad._utils.paths import local_output
-from stopgrad._utils.progress import clock, display, phase, warn
+from stopgrad._utils.progress import clock, display, phase
 from stopgrad.adaptation.guesses import in_words
 from stopgrad.config import flags
 from stopgrad.config.finetune import for_window, settings_for
 from stopgrad.config.layers import section
 from stopgrad.config.parse import merge, read_yaml
 from stopgrad.config.schema import RunSettings, validate
+from stopgrad.data.files.storage import file_digest
 from stopgrad.data.labels.in_memory.arrays import LabelsLike
 from stopgrad.data.sources import DataSettings, listed_once
 from stopgrad.errors import UsageError
@@ -198,8 +203,10 @@ class _Request:
 
     @property
     def asked(self) -> dict[str, str]:
-        """What must stay the same when the run is resumed: the teacher, and each setting that is given."""
+        """What must stay the same when the run is resumed: the teacher, and each argument that is given."""
         given = {name: to_json(value) for name, value in self.changes.items() if name != "device"}
+        sources = {"--labels": self.labels, "--data": self.data, "--data-labels": self.data_labels}
+        given |= {name: _digest(value) for name, value in sources.items() if value is not None}
         parent = checksum_of_run(self.run)  # a resumed run does without its teacher
         return given if parent is None else {"RUN": parent, **given}
 
@@ -362,11 +369,23 @@ def _check_resumed(folder: RunFolder, before: Mapping[str, Any], request: _Reque
     """Refuse another teacher, and other settings. ``before`` is an earlier `_Request.asked`."""
     for name, value in request.asked.items():
         if before.get(name) != value:
+            way = "leave it out to continue as then" if name.startswith("--") else "undo this"
             raise UsageError(
-                f"--resume: {name} is not as when {folder.path} began; undo this, or choose a new --out"
+                f"--resume: {name} is not as when {folder.path} began; {way}, or choose a new --out"
             )
-    if request.labels is not None or request.data is not None:
-        warn(f"{folder.path} keeps the images and labels that it began with; for others, choose a new --out")
+
+
+def _digest(given: Any) -> str:
+    """Return a hash of a table, of labels, or of the name of images. Images in Python count by type."""
+    if isinstance(given, str | Path) and os.path.isfile(given):
+        return file_digest(Path(given)).hex()
+    if isinstance(given, Mapping):
+        given = sorted(f"{name}={_digest(value)}" for name, value in given.items())
+    elif 0 < getattr(given, "ndim", 0) <= 2:  # an array or a DataFrame
+        given = np.asarray(given).tolist()
+    first = given[0] if isinstance(given, list | tuple) and given else given
+    is_plain = isinstance(first, str | Path | Number | list | None)
+    return hashlib.sha256(str(given if is_plain else type(given)).encode(errors="replace")).hexdigest()
 
 
 def _about_labels(folders: TrainingFolders) -> list[str]:

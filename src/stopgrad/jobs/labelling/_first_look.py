@@ -64,9 +64,9 @@ def _layers(part: Part, sources: Sequence[SourceSettings]) -> EarlyLayers:
     """Return the smallest default network if the run needs that anyway, or else the patch features."""
     if not sources:
         with suppress(Unreachable):
-            (found,), _ = find_sources([SourceSettings(weights=str(locate(list(DEFAULTS)[-1])))])
+            (found,) = find_sources([SourceSettings(weights=str(locate(list(DEFAULTS)[-1])))])
             return EarlyLayers(found.load(SIZE, part.channels), SIZE)
-    (found,), _ = find_sources([SourceSettings(weights=PATCHES)])
+    (found,) = find_sources([SourceSettings(weights=PATCHES)])
     source = found.load(PATCH_IMAGES, part.channels)
     fit_patches(source, small_images(part, PATCH_IMAGES), seed=0)
     return EarlyLayers(source, PATCH_IMAGES, PATCH_IMAGES, source.name.layers)

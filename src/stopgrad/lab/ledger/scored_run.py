@@ -9,6 +9,7 @@ from torch import nn
 from stopgrad.config.schema import EvaluationSettings, RunSettings
 from stopgrad.data.sources import Dataset
 from stopgrad.diagnostics import effective_rank
+from stopgrad.errors import UsageError
 from stopgrad.evaluation.measures import materialise, view_quality
 from stopgrad.evaluation.probes import NOT_FEW
 from stopgrad.evaluation.review import Asked, Review
@@ -84,6 +85,11 @@ class ScoredRun:
 
     def _accuracies(self, encoder: Encoder, dataset: Dataset, asked: Asked) -> dict[str, float]:
         review, embedder = Review.of(dataset, self.evaluation, asked), self.session.embedder
-        figures, hits = review.scores(review.embed([encoder], embedder)[0], embedder.device)
+        vectors, pixels = review.embed([encoder], embedder)
+        try:
+            review = review.without_copies(pixels, embedder.device)
+        except UsageError:  # as the run itself, it has no accuracy then
+            return {}
+        figures, hits = review.scores(vectors, embedder.device)
         known = {name: value for name, value in figures.items() if value is not None}
         return {name: own.accuracy().value for name, own in hits.items()} | known

@@ -118,7 +118,7 @@ def as_begun(settings: "RunSettings", kept: Path | None) -> "RunSettings":
     if kept is None or not RunFolder(kept).config.exists():
         return settings
     before = validate(read_yaml(RunFolder(kept).config))
-    data = settings.data.but(rules=before.data.rules)
+    data = settings.data.but(rules=before.data.rules, no_label=before.data.no_label)
     return settings.but(data=data, **{name: getattr(before, name) for name in (*automatic, *ONLY_SPEED)})
 
 

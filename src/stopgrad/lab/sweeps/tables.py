@@ -354,7 +354,7 @@ def cautions(lines: Sequence[Line], read: dict[str, Any]) -> list[str]:
     scored = next((numbers for numbers in plain if "knn" in numbers), None)
     if scored is None:
         return []
-    copies = {kind: int(scored.get(f"copies.{kind}", 0)) for kind in ("exact", "near", "of")}
+    copies = {kind: int(scored.get(f"copies.{kind}", 0)) for kind in ("exact", "near", "of", "left_out")}
     sentences = of_a_run.cautions({"knn": scored["knn"], "copies": copies, "read": read})
     if "knn_balanced" in scored:
         sentences.insert(0, "The classes are uneven, so the accuracies are balanced: each counts the same.")

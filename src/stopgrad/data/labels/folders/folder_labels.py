@@ -1,5 +1,6 @@
 """Attach to the images of a folder what its subfolders and its table say."""
 
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 
@@ -22,8 +23,11 @@ from stopgrad.data.labels.tracking.reader import earlier_classes, read_by_conten
 from stopgrad.data.settings import NONE, DataSettings
 from stopgrad.data.tiles.grid import file_of
 from stopgrad.data.tiles.store import Tiles
-from stopgrad.data.usual_names import composed, counted, some
+from stopgrad.data.usual_names import composed, counted, some, spelling
 from stopgrad.errors import UsageError
+
+PURE = 0.8
+"""Folders are no classes if a smaller share of their images has the most common label of their folder."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -64,6 +68,8 @@ def with_labels(found: Found, folder: ImageFolders, settings: DataSettings) -> F
         table.columns.pop("group", None)
     paths = () if isinstance(store, Tiles) else folder.index.store.paths
     labelled = with_copies(found.labelled(table, of_paths), paths, settings)
+    guessed = settings.layout == "auto" and settings.group is None and "group" not in table.columns
+    labelled = replace(labelled, groups_are_guessed=guessed and bool(groups))
     return replace(labelled, batches=_batches(found, folder, table, settings), tables=folder.index.tables)
 
 
@@ -101,7 +107,28 @@ def _groups_of_folders(folder: ImageFolders, table: LabelTable, settings: DataSe
     if settings.group is not None:
         return {one: "/".join(one) for one in folder.members if one and settings.group == "folder"}
     is_dropped = not settings.options.tools and _overrules_layout(folder, table, settings)
-    return {} if is_dropped else folder.layout.group
+    if folder.layout.group and not is_dropped:
+        return folder.layout.group
+    return folder.layout.label if _are_no_classes(folder, table, settings) else {}
+
+
+def _are_no_classes(folder: ImageFolders, table: LabelTable, settings: DataSettings) -> bool:
+    """Whether a table shows that the folders which were taken for classes may be patients or clips.
+
+    It then gives one class to several of them, or several to one. Corrected labels do neither often.
+    """
+    if "group" in table.columns or not _overrules_layout(folder, table, settings):
+        return False
+    labels, counts = table.columns["label"], defaultdict[str, Counter[str]](Counter)
+    for one, name in folder.layout.label.items():
+        counts[name].update(labels[row] for row in folder.members[one] if row in labels)
+    if len(counts) < FEWEST_GROUPS or not set(map(spelling, counts)).isdisjoint(
+        map(spelling, labels.values())
+    ):
+        return False
+    usual = [own.most_common(1)[0] for own in counts.values() if own]
+    are_mixed = sum(count for _, count in usual) < PURE * sum(own.total() for own in counts.values())
+    return are_mixed or 0 < 2 * len({label for label, _ in usual}) <= len(usual)
 
 
 def _overrules_layout(folder: ImageFolders, table: LabelTable, settings: DataSettings) -> bool:
@@ -119,13 +146,10 @@ def _notes(store: Store, folder: ImageFolders, table: LabelTable, settings: Data
     """Return the notes on what is taken from the folders, and what from the table."""
     layout, has_labels = folder.layout, "label" in table.columns
     notes = [] if has_labels else list(layout.class_notes)
-    names = {*layout.label.values(), *layout.group.values()}
-    has_groups = settings.group is not None or "group" in table.columns
-    has_groups |= bool(_groups_of_folders(folder, table, settings))
-    if len(names) >= FEWEST_GROUPS and not has_groups and _overrules_layout(folder, table, settings):
+    if layout.label and _groups_of_folders(folder, table, settings) is layout.label:
         notes.append(
-            f"the images of folders like {some([min(names)])}/ may be in several splits; for patients or "
-            "clips, add --set data.group=folder"
+            f"folders like {some([min(layout.label.values())])}/ are groups, each kept in one split, since "
+            "the table has other classes; if they may be divided, add --set data.group=none"
         )
     stated = table.columns.get("split", {})
     held_out = (row for one, own in layout.split.items() if own != "train" for row in folder.members[one])

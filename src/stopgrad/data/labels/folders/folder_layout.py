@@ -45,6 +45,7 @@ class Layout:
 
     ``notes`` are about the splits. ``class_notes`` matter only if the labels come from the folders.
     If the classes are numbered like patients, ``as_groups`` is the layout in which they are groups.
+    ``question`` is a doubt that the user must settle.
     """
 
     split: dict[Folder, str] = field(default_factory=dict)
@@ -53,6 +54,7 @@ class Layout:
     notes: list[str] = field(default_factory=list)
     class_notes: list[str] = field(default_factory=list)
     as_groups: "Layout | None" = None
+    question: str | None = None
 
 
 def stated_layout(tree: Tree, pattern: str) -> Layout:
@@ -116,7 +118,7 @@ def guessed_layout(tree: Tree) -> Layout:
     elif len({core(one[depths[one]]) for one in inside if layout.split.get(one) == "train"} - {""}) > 1:
         layout.label = {one: name for one in inside if (name := core(one[depths[one]]))}  # train_cat
     else:
-        _note_beside_images(layout, inside)
+        _ask_beside_images(layout, inside)
     if outside:
         classes = set(layout.label.values())
         layout.label |= {one: one[1] for one in outside if len(one) > 1 and one[1] in classes}
@@ -371,21 +373,22 @@ def _read_subfolders(
     first, images = next(iter(below)), _images(tree, places)
     many = len(sizes) >= FEWEST_GROUPS and sum(in_class.values()) >= 2 * len(in_class) + 2
     if many and 3 * max(sizes.values()) <= images:
-        # a name may occur in several classes, as a patient does; the splits may number theirs anew
-        layout.group = {
-            one: f"{layout.split.get(one, '')}/{one[at]}".lstrip("/") for one, at in below.items()
-        }
-        splits = Counter(group.rpartition("/")[2] for group in set(layout.group.values()))
-        if shared := sorted(name for name, count in splits.items() if count > 1):
-            layout.notes.append(
-                f"subfolders in several splits: {some(shared)}; if each is one patient or clip, the accuracy "
-                "is too high (see data.group)"
-            )
+        # a name may occur in several classes, as a patient does
+        layout.group = _groups({one: one[at] for one, at in below.items()}, layout.split)
     what = "are groups, each kept in one split" if layout.group else "only divide their class"
     layout.class_notes.append(
         f"subfolders like {_shown([first[: below[first] + 1]])} {what} (see data.group); if they are the "
         f"classes, {_setting({depths.get(first): 'split', below[first]: 'class'})}"
     )
+
+
+def _groups(names: Mapping[Folder, str], split: Mapping[Folder, str]) -> dict[Folder, str]:
+    """Return a group for each name. It begins with the name's split, or the first of its splits."""
+    splits = defaultdict(set)
+    for folder, name in names.items():
+        splits[name].add(split.get(folder, ""))
+    order = ("", "train", "test", "val").index
+    return {one: f"{min(splits[name], key=order)}/{name}".lstrip("/") for one, name in names.items()}
 
 
 def _note_doubts(tree: Tree, layout: Layout, folders: Iterable[Folder]) -> None:
@@ -426,19 +429,17 @@ def _note_numbered(layout: Layout, places: Mapping[Folder, int], depths: Mapping
         if len(first) > places[first] + 1:
             setting = _setting(split | {places[first]: "group", len(first) - 1: "class"})
             below = [f"if folders like {_shown([first])} are classes, {setting}"]
-        groups = {
-            one: f"{layout.split.get(one, '')}/{name}".lstrip("/") for one, name in layout.label.items()
-        }
+        groups = _groups(layout.label, layout.split)
         layout.as_groups = Layout(layout.split, {}, groups, class_notes=[note, *below])
 
 
-def _note_beside_images(layout: Layout, folders: Collection[Folder]) -> None:
-    """Note the folders beside images/, which may hold masks under an unusual name."""
+def _ask_beside_images(layout: Layout, folders: Collection[Folder]) -> None:
+    """Ask about the folders beside images/, which may hold masks under an unusual name."""
     parents = {one[:-1] for one in folders if one and one[-1].lower() in IMAGES}
     if odd := [one for one in folders if one and one[:-1] in parents and core(one[-1])]:
-        layout.notes.append(
-            f"also read as images: {_shown(odd)}; if they are masks, "
-            "give their folder to --objects, or else leave it out with data.exclude"
+        layout.question = (
+            f"{_shown(odd)} may hold masks; give them to --objects, or leave them out with --set "
+            "data.exclude=FOLDER; if they are images, add --set data.layout=flat, or name the levels there"
         )
 
 

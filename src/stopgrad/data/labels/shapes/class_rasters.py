@@ -1,7 +1,7 @@
 """Read a raster of classes, such as a map of land cover or the mask of a slide."""
 
 import math
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from typing import Any
 
@@ -35,13 +35,16 @@ _MOST_CLASSES = 255
 Shares = dict[str, float]
 
 
-def class_shares(file: Place, tiles: Tiles, scene_by_name: Callable[[], int]) -> dict[int, Shares]:
+def class_shares(
+    file: Place, tiles: Tiles, scene_by_name: Callable[[], int], no_label: Collection[str] | None
+) -> dict[int, Shares]:
     """Return how much each class covers of the tiles that have any.
 
     A raster without map coordinates is stretched over the scene that ``scene_by_name`` returns.
 
     Raises:
-        UsageError: if it cannot be read, holds no classes, or does not fit its scene.
+        UsageError: if it cannot be read, holds no classes, or does not fit its scene. Also if neither the
+            file nor the setting ``no_label`` says what its 0 means.
     """
     found: dict[int, Shares] = {}
     with with_gdal() as rasterio:
@@ -57,9 +60,15 @@ def class_shares(file: Place, tiles: Tiles, scene_by_name: Callable[[], int]) ->
                     )
                 for scene, source, target in _placings(raster, tiles, scene_by_name):
                     found.update(_in_scene(raster, source, target, tiles, scene))
+                if no_label is None and raster.nodata is None and any("0" in own for own in found.values()):
+                    raise UsageError(
+                        "its value 0 may be a class or no label; add --set data.no_label=none for a class, "
+                        "or else --set data.no_label=0"
+                    )
         except gdal_errors() as error:
             raise UsageError(f"cannot be read: {some([str(error)])}") from error
-    return found
+    kept = ({name: own[name] for name in own if name not in (no_label or ())} for own in found.values())
+    return {row: own for row, own in zip(found, kept, strict=True) if own}
 
 
 def same_places(tiles: Tiles) -> dict[int, int]:

@@ -92,7 +92,7 @@ def _of_rasters(files: Sequence[Place], tiles: Tiles, names: FileNames, settings
     for file in files:
         try:
             for row, found in _class_rasters.class_shares(
-                file, tiles, partial(scene_of, file, names)
+                file, tiles, partial(scene_of, file, names), settings.no_label
             ).items():
                 known = shares.setdefault(row, {})
                 known |= {name: share + known.get(name, 0) for name, share in found.items()}
@@ -111,10 +111,6 @@ def _of_rasters(files: Sequence[Place], tiles: Tiles, names: FileNames, settings
     }
     left_out, used = [found for row, found in shares.items() if row not in labels], set(labels.values())
     notes += cover_notes(len(labels), left_out, set(chain(*shares.values())) - used, required=True)
-    if "0" in used:
-        notes.append(
-            "the value 0 is read as a class; if it means no label, declare it as the raster's no-data"
-        )
     keys = _ids(tiles, (row for row in labels if not tiles.grounds[tiles.scene[row]].is_mapped))
     columns = {"label": labels}
     if places := _class_rasters.same_places(tiles):

@@ -130,7 +130,7 @@ def _frozen(name: str, train: ArrayPart, size: int) -> Callable[[Tensor], Tensor
     from stopgrad.config.adapt import SourceSettings
     from stopgrad.networks.adapted import OUTPUT
 
-    (found,), _ = find_sources([SourceSettings(weights=name)])
+    (found,) = find_sources([SourceSettings(weights=name)])
     source = found.load(size, train.channels)
     source.name = source.name._replace(layers=(OUTPUT,))
     if found.is_patches:

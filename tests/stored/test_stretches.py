@@ -3,8 +3,8 @@
 import pytest
 import torch
 
-from stopgrad.adaptation.labels import fit_labels
 from stopgrad.evaluation.knn import knn_hits
+from stopgrad.migrations.stretches import fit_labels
 
 
 @pytest.fixture(autouse=True)
