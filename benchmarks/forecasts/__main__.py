@@ -11,6 +11,8 @@ import torch
 
 from benchmarks.forecasts import normalised, record, section
 from benchmarks.forecasts.design import CHANGES, DRAWS, STORE, tally_of, trial_of
+from benchmarks.forecasts.pairs import with_predictions
+from benchmarks.forecasts.prediction import trials
 from stopgrad._utils.files import write_text
 from stopgrad._utils.shell import escape_unprintable
 from stopgrad.errors import UsageError
@@ -29,15 +31,23 @@ def main(arguments: Sequence[str] | None = None) -> int:
     what.add_argument("--data-dir", type=Path, help="run the missing trials on this folder of classes")
     what.add_argument("--write", action="store_true", help=f"write {record.PAGE} and the package's record")
     what.add_argument("--details", type=Path, help="write a page of HTML on the ledger's deep networks")
+    what.add_argument(
+        "--deep", action="store_true", help="compute the forecasts that the ledger lacks on digits"
+    )
     parser.add_argument("--store", type=Path, default=STORE, help="folder of the trials of --data-dir")
     given = parser.parse_args(arguments)
     try:
         if given.data_dir:
             _run(given.data_dir, TrialStore(given.store))
+        elif given.deep:
+            ledger = TrialStore(DEFAULT)
+            for of_seed in (own for row in read(DEFAULT) for own in trials(row.experiment).values()):
+                for trial in of_seed.values():
+                    _result(trial, ledger)
         elif given.details:
-            write_page(given.details, section.page(read(DEFAULT)))
+            write_page(given.details, section.page(with_predictions(read(DEFAULT), TrialStore(DEFAULT))))
         else:
-            for path, text in record.files(read(DEFAULT)).items():
+            for path, text in record.files(with_predictions(read(DEFAULT), TrialStore(DEFAULT))).items():
                 write_text(path, text)
     except UsageError as error:
         print(error, file=sys.stderr)

@@ -8,7 +8,7 @@ multiplied by 1 - m, so that a gradient has the same total effect.
 Settings. `drawn` draws them independently, from ranges in which both outcomes occur. So the weight decay goes
 far beyond that of published recipes. The five models share a setting's values, seed and batches.
 
-Forecast. It is that of :mod:`stopgrad.lab.ledger.prediction`, made before the first step.
+Forecast. It is that of :mod:`benchmarks.forecasts.prediction`, made before the first step.
 
 Collapse. `collapsed` decides after the last step, on all validation images as one batch. A run that
 diverges, or for which the theory has no answer, is counted apart. For forecast and outcome alike, the limit
@@ -29,14 +29,14 @@ from typing import Any
 
 from torch import Tensor, nn
 
+from benchmarks.forecasts.features.training import FeatureTraining
+from benchmarks.forecasts.prediction import IMAGES, forecast
 from benchmarks.forecasts.stacked import train_together
 from stopgrad.config.parse import merge
 from stopgrad.config.resolve import resolve
 from stopgrad.diagnostics import effective_rank, embedding_std, judge
 from stopgrad.diagnostics.theory_record import Tally
 from stopgrad.diagnostics.verdict import RANK_COLLAPSED
-from stopgrad.lab.ledger.features.training import FeatureTraining
-from stopgrad.lab.ledger.prediction import IMAGES, forecast
 from stopgrad.lab.ledger.scale import FOLDER, SPLIT_RULES
 from stopgrad.lab.ledger.schema import Result, Trial
 from stopgrad.lab.ledger.trials import rounded
@@ -132,7 +132,7 @@ def compared(settings: Mapping[str, Any], draws: Sequence[Mapping[str, Any]]) ->
     """Forecast and train every draw.
 
     Series, with a value for each draw: theory.NAME for the numbers of
-    `stopgrad.lab.ledger.prediction.predicted`, and ``z.std``, ``z.effective_rank``, ``z.variance`` (over the
+    `benchmarks.forecasts.prediction.predicted`, and ``z.std``, ``z.effective_rank``, ``z.variance`` (over the
     initial one) and ``z.collapsed``. A value is None if the theory has no answer, or if the run diverged.
     """
     trainings = untrained(settings, draws)

@@ -14,10 +14,10 @@ from pathlib import Path
 from typing import Any
 
 from benchmarks.forecasts import design
+from benchmarks.forecasts.features.training import FeatureTraining
+from benchmarks.forecasts.prediction import IMAGES, TOLERANCE
 from stopgrad.config.parse import merge
 from stopgrad.diagnostics.verdict import RANK_COLLAPSED
-from stopgrad.lab.ledger.features.training import FeatureTraining
-from stopgrad.lab.ledger.prediction import IMAGES, TOLERANCE
 from stopgrad.lab.ledger.schema import Result, Trial
 from stopgrad.lab.ledger.trials import rounded
 from stopgrad.theory.predict import NoClosedForm, predict_rank

@@ -2,17 +2,18 @@
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, fields
 from itertools import groupby
 from typing import Any, Literal
 
 import numpy as np
 
+from benchmarks.forecasts.prediction import trials
 from stopgrad.config.schema import RunSettings, validate
 from stopgrad.lab.ledger.control import is_still
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.schema import Result, canonical
-from stopgrad.lab.ledger.store import Record
+from stopgrad.lab.ledger.store import Record, TrialStore
 from stopgrad.methods.method import Method
 from stopgrad.methods.target import Same
 from stopgrad.postmortem.counterpart import Counterpart, Grade, NoCounterpart, counterpart
@@ -115,6 +116,28 @@ class Collected:
         return [pair for pair in self.of("near") if pair.family == "linear"]
 
 
+@dataclass(frozen=True)
+class PredictedRow(Row):
+    """A row of the ledger with its stored predictions: arm -> seed -> trial."""
+
+    predicted: dict[str, dict[int, Record]] = field(default_factory=dict)
+
+
+def with_predictions(rows: Iterable[Row], store: TrialStore) -> list[Row]:
+    """Return the rows, and those at other scales, as `PredictedRow`."""
+
+    def completed(row: Row) -> Row:
+        predicted = {
+            arm: {seed: found for seed, trial in own.items() if (found := store.get(trial))}
+            for arm, own in trials(row.experiment).items()
+        }
+        entries = {one.name: getattr(row, one.name) for one in fields(Row)}
+        elsewhere = {scale: completed(there) for scale, there in row.elsewhere.items()}
+        return PredictedRow(**entries | elsewhere, predicted=predicted)
+
+    return list(map(completed, rows))
+
+
 def collect(rows: Iterable[Row]) -> Collected:
     """Return the trained trials of the rows with their predictions, each once."""
     found, seen = Collected(), set[str]()
@@ -122,7 +145,7 @@ def collect(rows: Iterable[Row]) -> Collected:
         if row.experiment.kind == "exact":
             continue
         for arm, of_seed in row.records.items():
-            predicted = row.predicted.get(arm, {})
+            predicted = row.predicted.get(arm, {}) if isinstance(row, PredictedRow) else {}
             for seed, record in of_seed.items():
                 name = canonical(record.spec)
                 if name not in seen and seed is not None:

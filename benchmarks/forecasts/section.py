@@ -40,7 +40,7 @@ ABOUT = (
     "as in the equations of Tian et al. 2021. Parts of a method that it does not cover are replaced by "
     "similar ones. The same rule for a collapse is applied to the predicted modes and to the trained vectors "
     "z. We fixed the definitions before we saw the results, except for one that "
-    "stopgrad.lab.ledger.prediction names. The trials of one arm differ only in the seed, so they are not "
+    "benchmarks.forecasts.prediction names. The trials of one arm differ only in the seed, so they are not "
     "independent."
 )
 

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from benchmarks.forecasts import record
+from benchmarks.forecasts.pairs import with_predictions
 from stopgrad.lab.ledger import runner
 from stopgrad.lab.ledger.comparison import FIRST_RECIPE, Comparison, try_rate
-from stopgrad.lab.ledger.deciding import to_decide
 from stopgrad.lab.ledger.rows import Row, read_row
 from stopgrad.lab.ledger.scale import OWN_SPLIT_RULES, SCALES
 from stopgrad.lab.ledger.store import DEFAULT, TrialStore
@@ -60,17 +60,6 @@ def test_the_candidates_that_win_in_the_stored_trials_have_their_seeds(name, com
     assert min(len(row.records[arm]) for arm in found["chosen"].values()) == 3
 
 
-def test_the_hours_that_would_decide_a_claim_are_not_called_core_hours_after_a_gpu(committed):
-    row = read_row(
-        EXPERIMENTS["tian2021-tbl6"].at(replace(SCALES["photographs"], images=CHOSEN_ON)), committed
-    )
-    records = {
-        arm: {seed: replace(trial, hardware="Some GPU and CPU (AVX2)") for seed, trial in own.items()}
-        for arm, own in row.records.items()
-    }
-    assert "more hours with a GPU" in to_decide(replace(row, records=records))
-
-
 @pytest.fixture(scope="module")
 def rows(committed) -> list[Row]:
     with pytest.MonkeyPatch.context() as patch:
@@ -89,9 +78,9 @@ def test_the_page_of_the_committed_store_can_be_built(rows):
     assert html.render(rows).count("<section") > len(rows)
 
 
-def test_the_record_of_forecasts_is_what_the_stored_trials_give(rows, monkeypatch):
+def test_the_record_of_forecasts_is_what_the_stored_trials_give(rows, committed, monkeypatch):
     monkeypatch.chdir(ROOT)
-    for path, text in record.files(rows).items():
+    for path, text in record.files(with_predictions(rows, committed)).items():
         assert path.read_text(encoding="utf-8") == text, "run `python -m benchmarks.forecasts --write`"
 
 

@@ -3,6 +3,7 @@
 import json
 from pathlib import Path
 
+from benchmarks.forecasts import prediction
 from stopgrad.lab.ledger import runner, schema
 from stopgrad.lab.ledger.rows import read_row
 from stopgrad.lab.ledger.store import TrialStore
@@ -19,7 +20,6 @@ def test_trials_of_the_first_release_are_reused_except_its_wrong_moving_average(
     )
     assert {jobs[i].name for i in runner.stored(jobs, FIRST).reused} == {
         "zhang2022-tbl2 naive, seed 1",
-        "zhang2022-tbl2 naive, predicted, seed 1",
         "tian2021-fig2 eta 0.003, seed 1",
         "untrained encoder, seed 1",
     }
@@ -47,7 +47,8 @@ def test_a_prediction_of_the_first_release_says_whether_the_rate_was_too_large()
 
 def test_moved_functions_exist():
     used = {schema.name_of(claim.function) for claim in EXPERIMENTS.values() if claim.function}
-    assert set(MOVED.values()) - used == {"prediction.predicted"}
+    assert set(MOVED.values()) - used == {schema.name_of(prediction.predicted)}
+    assert FIRST.get(prediction.trials(EXPERIMENTS["zhang2022-tbl2"], 1)["naive"][1])
 
 
 def test_a_revision_renews_only_the_trials_that_use_it(monkeypatch, experiment):

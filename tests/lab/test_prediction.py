@@ -11,13 +11,13 @@ import torch
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from benchmarks.forecasts import prediction as exact
+from benchmarks.forecasts.prediction import trial_for, trials
 from stopgrad import diagnostics
 from stopgrad.config.parse import merge
 from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import validate
-from stopgrad.lab.ledger import prediction as exact
 from stopgrad.lab.ledger.control import STILL
-from stopgrad.lab.ledger.prediction import trial_for, trials
 from stopgrad.lab.ledger.schema import DIGITS, Trial
 from stopgrad.lab.ledger.trials import run_trial
 from stopgrad.lab.papers.tian2021.integral import integral

@@ -1,14 +1,12 @@
 """The command: what it prints, where, and with which exit status."""
 
 import json
-from dataclasses import replace
 
 import pytest
 
 from stopgrad.lab import papers
-from stopgrad.lab.ledger.deciding import reason
 from stopgrad.lab.ledger.rows import Row
-from stopgrad.lab.ledger.rules import CONDITIONAL, FAILS, All, Verdict, Within
+from stopgrad.lab.ledger.rules import CONDITIONAL, FAILS, Verdict
 from stopgrad.lab.ledger.schema import Arm
 from stopgrad.lab.page import shipped
 
@@ -118,17 +116,6 @@ def test_a_verdict_names_that_of_the_ledger_if_it_is_another():
     ]
     assert '"does not hold here" (on photographs)' in said[0]
     assert said[1] == ""
-
-
-def test_a_reason_is_given_once_and_promises_no_more_than_the_outlook():
-    rule = All(*(Within("all", name, high=0.5) for name in "ab"))
-    verdict = rule.judge({"all": {1: {"a": 0.1, "b": 0.2}}})
-    assert verdict.why.count("one seed shows no interval") == 1
-    rows = [
-        Row(replace(papers.EXPERIMENTS["tian2021-fig2"], scale=scale), verdict, frozenset(), {})
-        for scale in ("digits", "photographs")
-    ]
-    assert ["could change" in reason(row) for row in rows] == [True, False]
 
 
 @pytest.mark.parametrize("claim", ["tian2021-tbl9", "raft2021-collapse", "stopgrad-methods"])

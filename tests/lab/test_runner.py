@@ -13,7 +13,7 @@ from threadpoolctl import threadpool_limits
 from stopgrad._utils.progress import Phase
 from stopgrad.errors import UsageError
 from stopgrad.evaluation import linear, probes
-from stopgrad.lab.ledger import executors, prediction, runner
+from stopgrad.lab.ledger import executors, runner
 from stopgrad.lab.ledger.control import control, untrained
 from stopgrad.lab.ledger.rows import read_row
 from stopgrad.lab.ledger.rules import FAILS, HOLDS, Always, Greater
@@ -186,10 +186,10 @@ gc.disable()
 atexit.register(os._exit, 0)
 
 from stopgrad.evaluation import linear
-from stopgrad.lab.ledger import executors, prediction
+from stopgrad.lab.ledger import executors
 
 executors._begin()
-linear.GRID, linear.MAX_ITERATIONS, prediction.MODES = constants
+linear.GRID, linear.MAX_ITERATIONS = constants
 sys.modules["sklearn.datasets"] = types.SimpleNamespace(load_digits=lambda return_X_y: originals)
 sys.modules["torch.utils.tensorboard"] = None
 """
@@ -197,10 +197,9 @@ sys.modules["torch.utils.tensorboard"] = None
 
 @pytest.fixture
 def quick_trials(quick_probes, monkeypatch):
-    """Quick probes and predictions of few modes, here and in new workers."""
-    monkeypatch.setattr(prediction, "MODES", 4)
+    """Quick probes, here and in new workers."""
     given = {
-        "constants": (linear.GRID, linear.MAX_ITERATIONS, prediction.MODES),
+        "constants": (linear.GRID, linear.MAX_ITERATIONS),
         "originals": load_digits(return_X_y=True),
     }
     monkeypatch.setattr(executors, "_begin", partial(exec, BEGIN, given))  # a worker cannot import this file
@@ -225,7 +224,7 @@ def test_another_process_gives_the_same_bits_in_another_order_and_failures_stop_
     last_first = dict(reversed(jobs.items()))
     assert list(runner.run(last_first, stores[1]).failed) == ["tian2021-example bad"]
     one, two = map(contents, stores)
-    assert len(one) == 5  # with the untrained encoder and what theory predicts
+    assert len(one) == 4  # with the untrained encoder
     assert one == two
     peaks = [json.loads(path.read_text())["peak_gib"] for path in stores[1].folder.glob("*.json")]
     assert all(0.05 < peak < 16 for peak in peaks)

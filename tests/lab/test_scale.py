@@ -345,7 +345,7 @@ def test_the_list_at_a_scale(reproduce):
 def test_trials_on_photographs_are_run_and_found_again_wherever_they_lie(
     reproduce, ran, tmp_path, monkeypatch
 ):
-    """The whole way, on few images and in one epoch: training, control, prediction and a function."""
+    """The whole way, on few images and in one epoch: training, control and a function."""
     cut = {
         "epochs": 1, "batch_size": 16, "schedule": {"warmup_epochs": 0},
         "projector": {"hidden": (32,), "out": 16}, "evaluation": {"images": 32, "labelled": 32},
@@ -370,12 +370,11 @@ def test_trials_on_photographs_are_run_and_found_again_wherever_they_lie(
             small.id, inside.id, "--scale", "photographs", "--data-dir", place, "--json"
         )
         said = json.loads(out)
-        assert (status, said["reused"], said["ran"]) == (0, 4 * index, 4 - 4 * index)
+        assert (status, said["reused"], said["ran"]) == (0, 3 * index, 3 - 3 * index)
         assert [row["verdict"]["outcome"] for row in said["experiments"]] == ["holds"] * 2
         assert [row["scale"] for row in said["experiments"]] == ["photographs"] * 2
         assert said["experiments"][0]["untrained"]["linear_probe"]["n"] == 1
-        assert said["experiments"][0]["predicted"]["learned"]["reached"]["n"] == 1
-    assert len(ran) == 4
+    assert len(ran) == 3
     for path in (tmp_path / "results/ledger").glob("*.json"):
         assert str(tmp_path) not in path.read_text()
         assert json.loads(path.read_text())["spec"]["images"].startswith("80 images, 2 classes, ")

@@ -7,10 +7,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from benchmarks.forecasts.prediction import trial_for
 from stopgrad.config.resolve import resolve
 from stopgrad.errors import UsageError
 from stopgrad.lab.ledger.control import SEEN, untrained
-from stopgrad.lab.ledger.prediction import trial_for
 from stopgrad.lab.ledger.schema import Result, Trial
 from stopgrad.lab.ledger.source import commit
 from stopgrad.lab.ledger.store import TrialStore, here

@@ -408,12 +408,12 @@ def _print_accuracies(row: "Row") -> None:
 
 
 def _print(rows: "list[Row]") -> None:
-    from stopgrad.lab.ledger.deciding import reason
-
     lines: list[tuple[str, ...]] = []
     for row in rows:
         said = (
-            (row.verdict.outcome, reason(row)) if row.verdict else ("-", f"{len(row.missing)} trials missing")
+            (row.verdict.outcome, row.verdict.explained)
+            if row.verdict
+            else ("-", f"{len(row.missing)} trials missing")
         )
         lines.append((row.experiment.id, row.where, *said))
     console().print(table(("experiment", "scale", "verdict", "why"), lines))
@@ -421,11 +421,10 @@ def _print(rows: "list[Row]") -> None:
 
 
 def _outlook(row: "Row") -> dict[str, str]:
-    """Return sentences on what would decide a claim, its added seeds, and the ledger. Any may be empty."""
-    from stopgrad.lab.ledger.deciding import about_added_seeds, to_decide
+    """Return sentences on the added seeds of a claim, and on the ledger. Either may be empty."""
     from stopgrad.lab.page.shipped import other_verdict
 
-    return {"to_decide": to_decide(row), "added_seeds": about_added_seeds(row), "ledger": other_verdict(row)}
+    return {"added_seeds": row.added_seeds, "ledger": other_verdict(row)}
 
 
 def _print_outlook(rows: "list[Row]") -> None:

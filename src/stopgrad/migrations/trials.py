@@ -8,7 +8,8 @@ from stopgrad.methods.method import Method
 from stopgrad.migrations.settings import REMOVED_FROM_DATA
 
 MOVED = {
-    "counterpart.predicted": "prediction.predicted",
+    "counterpart.predicted": "forecasts.prediction.predicted",
+    "prediction.predicted": "forecasts.prediction.predicted",
     "halvagal2023.figure4": "halvagal2023.fig4.figure4",
     "halvagal2023.figure5": "halvagal2023.fig5.figure5",
     "halvagal2023.theorem1": "halvagal2023.thm1.theorem1",
@@ -98,7 +99,7 @@ def _completed(spec: dict[str, Any]) -> dict[str, Any]:
     if spec["kind"] == "training":
         return {**spec, "settings": _run(spec["settings"], "recipe")}
     given = dict(spec["arguments"])
-    if spec["function"] == "prediction.predicted":
+    if spec["function"] == "forecasts.prediction.predicted":
         given["settings"] = _run(given["settings"], "recipe", "seed")
         given["method"] = Method.model_validate(given["method"]).model_dump(mode="json")
     elif spec["function"] == "control.untrained" and "settings" in given:

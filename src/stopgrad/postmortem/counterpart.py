@@ -11,7 +11,7 @@ has no counterpart, and the reason is returned. The replacements are:
   With the Euclidean distance, modes for which the code's form makes p larger than 1 would shrink for ever;
 - the bias of a linear predictor: no bias, because the theory is applied to centred moments;
 - momentum, schedules of learning rate and EMA, final batch normalisation: constants (see `rates_of` and
-  :mod:`stopgrad.lab.ledger.prediction`);
+  :mod:`benchmarks.forecasts.prediction`);
 - an MLP predictor: a linear one. This changes what the predictor can do, so its grade is "far"; the grade of
   the others is "near".
 

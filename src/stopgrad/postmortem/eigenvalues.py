@@ -15,7 +15,7 @@ values from the row and from the run's settings:
 - rates, weight decay and schedule (`rates_since`). A target network starts equal to the online network.
 
 For a distance that normalises, z and p are each divided by their root mean square length in that row (for the
-reason see :mod:`stopgrad.lab.ledger.prediction`). Such a distance does not depend on lengths, and
+reason see :mod:`benchmarks.forecasts.prediction`). Such a distance does not depend on lengths, and
 training changes them freely. So measured and predicted values are then shown without lengths: p_j divided by
 the ratio of the lengths of p and z, and s_j as a share of E|z|^2. For the predicted lengths, the part outside
 the row's pairs is assumed to be constant.

@@ -5,6 +5,7 @@ the folder that they share.
 """
 
 import hashlib
+import itertools
 import json
 from collections.abc import Iterator
 from contextlib import suppress
@@ -63,6 +64,14 @@ def record_successor(old: Path, new: Path) -> None:
     """Record that a run which was made from ``old`` replaces it, and all that this has replaced."""
     before = Lineage.of(old)
     Lineage(before.root, [*before.replaces, run_id(old)]).save(new)
+
+
+def next_run(run: Path, kind: str) -> Path:
+    """Return a free folder beside a run: for the kind "refit" NAME-refit1, NAME-refit2, ..."""
+    run = run.resolve() if run.name in ("", "..") else run
+    first = run.name.partition("-refit")[0].partition("-finetuned")[0]
+    names = (f"{first}-{kind}{number}" for number in itertools.count(1))
+    return next(path for name in names if not (path := run.with_name(name)).exists())
 
 
 def newest(run: Path) -> Path:

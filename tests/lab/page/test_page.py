@@ -4,7 +4,6 @@ from html import escape
 
 import pytest
 
-from stopgrad.lab.ledger import prediction
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.rules import (
     After,
@@ -17,7 +16,7 @@ from stopgrad.lab.ledger.rules import (
     Unreachable,
 )
 from stopgrad.lab.ledger.scale import SCALES
-from stopgrad.lab.ledger.schema import FULL_SCALES, Arm, Experiment, Result, Trial
+from stopgrad.lab.ledger.schema import FULL_SCALES, Experiment, Result, Trial
 from stopgrad.lab.ledger.source import source_of
 from stopgrad.lab.ledger.statistics import summarise
 from stopgrad.lab.ledger.store import Record, TrialStore
@@ -80,24 +79,6 @@ def test_what_was_tried_is_shown_only_while_a_claim_does_not_hold(store, fill, b
     assert (
         "<b>What was tried on digits.</b> a &lt;b&gt;larger&lt;/b&gt; rate" in html.experiment(row)
     ) == shown
-
-
-def test_what_theory_says_stands_in_the_row(store, fill):
-    arms = (Arm("learned", {"method": "byol-lp"}), Arm("plain", {"method": "simsiam-mirror"}))
-    experiment = trained(arms=arms, base={"data": {"name": "digits"}})
-    fill(experiment)
-    (row,) = read(store, experiment)
-    assert "| theory: " not in markdown.render([row])
-    for seed, trial in prediction.trials(experiment)["learned"].items():
-        said = {"reached": 1.0, "collapsed": float(seed == 2), "rank": 10.0 * seed, "epochs": 12.0}
-        modes = {"survives": [], "l_s": [], "s": []}
-        store.put(trial, Result(said | {"arrived": 1.0, "dropped": 0.0}, modes), 1.0)
-    (row,) = read(TrialStore(store.folder), experiment)
-    assert row.to_dict()["predicted"]["learned"]["rank"]["mean"] == 15.0
-    page = markdown.render([row])
-    assert cells(page, "learned")[-3:] == ["1 of 2", "15 ± 7.1", "12 ± 0"]
-    assert cells(page, "plain")[-3:] == ["–"] * 3  # its pairing has no counterpart
-    assert cells(page, tables.CONTROL)[-3:] == ["–"] * 3
 
 
 def test_html_says_what_markdown_says(store, fill):
@@ -280,19 +261,6 @@ def test_no_check_asks_for_what_the_papers_own_figures_fail(scale):
                 numbers = {arm: {None: own} for arm, own in theirs.items()}
                 assert check.judge(numbers).outcome == "holds", (claim.id, str(check))
     assert checked > 80
-
-
-def test_the_prediction_for_photographs_has_columns_of_its_own(store, fill):
-    there = trained().at(replace(SCALES["photographs"], images="24 images, 2 classes, abc"))
-    fill(trained(), there)
-    for experiment, collapsed in ((trained(), 0.0), (there, 1.0)):
-        for trial in prediction.trials(experiment)["plain"].values():
-            store.put(trial, Result({"reached": 1.0, "collapsed": collapsed}), 1.0)
-    on_digits, on_photographs = read(store, trained(), there)
-    table = tables.arms(replace(on_digits, photographs=on_photographs))
-    plain = dict(zip(table.head, table.rows[1], strict=True))
-    assert plain["theory: z collapsed"] == "0 of 2"
-    assert plain["theory, photographs: z collapsed"] == "2 of 2"
 
 
 # all experiments

@@ -5,9 +5,9 @@ from dataclasses import replace
 import pytest
 
 from benchmarks.forecasts import pairs, section
-from stopgrad.lab.ledger import prediction as exact
-from stopgrad.lab.ledger.prediction import trials
-from stopgrad.lab.ledger.rows import Row, read_row
+from benchmarks.forecasts import prediction as exact
+from benchmarks.forecasts.prediction import trials
+from stopgrad.lab.ledger.rows import read_row
 from stopgrad.lab.ledger.schema import Result
 from stopgrad.lab.ledger.store import Record
 from stopgrad.lab.page import markdown
@@ -50,7 +50,7 @@ def rows_of(*experiments, results, predictions=None):
             }
             for arm, of_seed in trials(one).items()
         }
-        made.append(Row(one, None, frozenset(), records, predicted=said))
+        made.append(pairs.PredictedRow(one, None, frozenset(), records, predicted=said))
     return made
 
 

@@ -19,7 +19,7 @@ from stopgrad.jobs.images import EmbeddedImages
 from stopgrad.jobs.inputs import Inputs, data_settings
 from stopgrad.labels.known import KnownLabels
 from stopgrad.networks.hub import is_at_hand
-from stopgrad.runs.lineage import newest, record_successor
+from stopgrad.runs.lineage import newest, next_run, record_successor
 from stopgrad.stored.run import Run, RunFolder
 
 CONFUSED = 0.2
@@ -67,7 +67,6 @@ def without_wrong_guesses(result: Classification, inputs: Inputs) -> Path | None
         )
         return None
     from stopgrad.adaptation import refit  # most calls need not wait for these
-    from stopgrad.jobs.labelling.improving import next_run
     from stopgrad.jobs.new_runs import write_report
 
     new, inputs = next_run(old, "refit"), inputs.with_labels_apart()

@@ -10,8 +10,8 @@ from stopgrad.data.describe import crop_notes
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.jobs.classifying._own_tables import OwnTables, files_beside, folders_beside, labels_name
 from stopgrad.jobs.images import ImageSource
-from stopgrad.jobs.labelling.improving import next_run
 from stopgrad.jobs.labelling.labelling import Labelling
+from stopgrad.runs.lineage import next_run
 
 _NOT_REPEATED = {"name", "dir", "labels", "rules", "position_rules", "opened"}
 """The data settings of a run that the command for a new run leaves out, or gives in another way."""

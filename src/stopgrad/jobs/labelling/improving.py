@@ -1,7 +1,6 @@
 """Make a better run from the labels so far."""
 
 import glob
-import itertools
 import shutil
 from collections.abc import Callable
 from functools import partial
@@ -18,6 +17,7 @@ from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.labelling._improvement import Improvement, finetuned
 from stopgrad.jobs.labelling.figures import assess
 from stopgrad.jobs.labelling.labelling import Labelling
+from stopgrad.runs.lineage import next_run
 
 
 def improvement_of(work: Labelling) -> Improvement | None:
@@ -73,11 +73,3 @@ def _for_new_run(work: Labelling) -> tuple[LabelsLike, dict[str, Any]]:
     """Return the labels and the images, as arguments of the command that makes a new run."""
     given_settings = {name: value for name, value in work.inputs.data.items() if name != "labels"}
     return work.table, {**given_settings, "name": work.source.settings.name, "dir": work.source.settings.dir}
-
-
-def next_run(run: Path, kind: str) -> Path:
-    """Return a free folder beside a run: for the kind "refit" NAME-refit1, NAME-refit2, ..."""
-    run = run.resolve() if run.name in ("", "..") else run
-    first = run.name.partition("-refit")[0].partition("-finetuned")[0]
-    names = (f"{first}-{kind}{number}" for number in itertools.count(1))
-    return next(path for name in names if not (path := run.with_name(name)).exists())

@@ -36,8 +36,7 @@ def untrained(seed: int, limit: int | None = None, settings: Mapping[str, Any] |
     from stopgrad.config.parse import merge
     from stopgrad.config.resolve import resolve
     from stopgrad.evaluation.probes import probe_features
-    from stopgrad.lab.ledger.features.encoder import on_features
-    from stopgrad.lab.ledger.features.training import FeatureTraining
+    from stopgrad.lab.ledger.on_features import feature_training, on_features
     from stopgrad.methods.precision import threads_of_an_operation
     from stopgrad.runs.processes import launch
     from stopgrad.training.pretrain import complete
@@ -48,7 +47,7 @@ def untrained(seed: int, limit: int | None = None, settings: Mapping[str, Any] |
     )
     run = resolve(merge(merge(DIGITS, own), {"seed": seed}))
     if on_features(run):
-        return Result(FeatureTraining(run).probes())
+        return Result(feature_training(run).probes())
     run = complete(run)
     session = Session.open(run, launch(run))
     with threads_of_an_operation(run.threads):

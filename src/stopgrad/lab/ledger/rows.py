@@ -24,8 +24,6 @@ class Row:
         records: arm -> seed -> finished trial.
         control: seed -> probes of the untrained encoder (:mod:`stopgrad.lab.ledger.control`), shared by all
             arms. No rule reads them, and a verdict does not wait for them.
-        predicted: arm -> seed -> the theory's prediction from the trial's linear counterpart
-            (:mod:`stopgrad.lab.ledger.prediction`), for arms that have one. No rule reads them either.
         so_far: while trials are missing, the preliminary verdict on the finished seeds, if there
             are at least two.
         photographs: the row of the same experiment on photographs, if any of its trials are there. Only pages
@@ -41,7 +39,6 @@ class Row:
     missing: frozenset[str]
     records: dict[str, dict[int | None, Record]]
     control: dict[int, Record] = field(default_factory=dict)
-    predicted: dict[str, dict[int, Record]] = field(default_factory=dict)
     so_far: Verdict | None = None
     photographs: "Row | None" = None
     features: "Row | None" = None
@@ -110,6 +107,22 @@ class Row:
         hardware = sorted({record.hardware or "not recorded" for record in self.finished})
         return f"{said} Hardware: {'; '.join(hardware)}."
 
+    @property
+    def added_seeds(self) -> str:
+        """A sentence on the seeds that were added to the claim or are planned; empty if there are none."""
+        if (added := self.experiment.added or (self.planned if self.verdict else None)) is None:
+            return ""
+        arms = ", ".join(f'"{arm}"' for arm in added.arms)
+        if self.experiment.added is None:
+            return (
+                f"After the first seeds were seen, {added.seeds} seeds of {arms} were planned. They count "
+                "only when all are finished."
+            )
+        return (
+            f"The seeds of {arms} were raised to {added.seeds} after the first ones had left the claim "
+            "undecided. The verdict uses all seeds, with no correction for this second look."
+        )
+
     def to_dict(self) -> dict[str, Any]:
         """Return the row for JSON."""
         return {
@@ -124,7 +137,6 @@ class Row:
             "seconds": round(self.seconds, 1),
             "numbers": {arm: _summaries(of_seed.values()) for arm, of_seed in self.records.items()},
             "untrained": _summaries(self.control.values()),
-            "predicted": {arm: _summaries(of_seed.values()) for arm, of_seed in self.predicted.items()},
             "paper": {arm: dict(values) for arm, values in self.experiment.paper_numbers.items()},
             "paper_data": self.experiment.paper_data,
         }
@@ -148,7 +160,7 @@ def read_row(
     Raises:
         LookupError: if the rule reads a measure that its arms do not have.
     """
-    from stopgrad.lab.ledger import control, prediction  # slow to import, and not needed for drawing a row
+    from stopgrad.lab.ledger import control  # slow to import, and not needed for drawing a row
 
     trials = experiment.trials(seeds, quick)
     records = {arm: _finished(of_seed, store, experiment.measures(arm)) for arm, of_seed in trials.items()}
@@ -160,9 +172,7 @@ def read_row(
         if seed not in records[arm]
     )
     untrained = _finished(control.trials(experiment, seeds, quick), store)
-    beside = prediction.trials(experiment, seeds, quick)
-    predicted = {arm: _finished(of_seed, store) for arm, of_seed in beside.items()}
-    whole = Row(experiment, None, missing, records, untrained, predicted)
+    whole = Row(experiment, None, missing, records, untrained)
     if missing and experiment.added and seeds is None:
         first = read_row(replace(experiment, added_seeds=None), store, quick=quick)
         return replace(first, planned=experiment.added)

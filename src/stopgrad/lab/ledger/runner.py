@@ -12,7 +12,7 @@ from typing import Any
 from stopgrad._utils.progress import note, phase
 from stopgrad.config.resolve import resolve
 from stopgrad.errors import UsageError, unknown
-from stopgrad.lab.ledger import control, prediction
+from stopgrad.lab.ledger import control
 from stopgrad.lab.ledger.executors import (
     Attempt,
     executor_named,
@@ -26,8 +26,6 @@ from stopgrad.runs.time_limit import seconds_of
 
 CONTROL_MINUTES = 0.15
 """Expected minutes to probe one untrained encoder, on one core."""
-PREDICTION_MINUTES = 0.02
-"""Expected minutes to compute the theory's prediction of one training, on one core."""
 PATIENCE = 10.0
 """Seconds after which a command that waits for the trial of another looks at the rest again."""
 SMALL_ENCODERS = ("convnet-", "resnet-", "resnet18")
@@ -41,7 +39,7 @@ class Job:
 
     ``measures`` are those that rules read of its result. ``kept`` says whether the store keeps its run.
     ``timed_as`` are the settings of a run that takes as long, for the trials that ``--plan`` measures.
-    ``arm`` is None for controls and predictions.
+    ``arm`` is None for controls.
     """
 
     trial: Trial
@@ -140,14 +138,12 @@ def _of_arms(wanted: Sequence[Sequence[Job]], patterns: Sequence[str]) -> list[J
 
 
 def _needed(experiment: Experiment, seeds: int | None, quick: bool) -> Iterator[Job]:
-    """Yield an experiment's own trials, its controls and its predictions."""
+    """Yield an experiment's own trials and its controls."""
     minutes = experiment.cost_minutes / max(1, len(experiment.arms) * max(1, len(experiment.seeds)))
     parts: list[tuple[str, str | None, Mapping[Any, Trial], float]] = [
         (f"{experiment.id} {arm}", arm, own, minutes) for arm, own in experiment.trials(seeds, quick).items()
     ]
     parts.append(("untrained encoder", None, control.trials(experiment, seeds, quick), CONTROL_MINUTES))
-    for of, predicted in prediction.trials(experiment, seeds, quick).items():
-        parts.append((f"{experiment.id} {of}, predicted", None, predicted, PREDICTION_MINUTES))
     for name, arm, of_seed, each in parts:
         measures = set() if arm is None else experiment.measures(arm)
         for seed, trial in of_seed.items():

@@ -28,6 +28,7 @@ from stopgrad._utils.files import scratch_folder, to_json, write_text
 from stopgrad._utils.locks import file_lock
 from stopgrad.errors import UsageError
 from stopgrad.lab.ledger import packs
+from stopgrad.lab.ledger.on_features import PREFIX
 from stopgrad.lab.ledger.schema import Experiment, Function, Result, Trial, canonical, identity_of, name_of
 from stopgrad.lab.ledger.source import commit, source_of
 from stopgrad.stored.formats import KEY, TRIAL
@@ -327,8 +328,6 @@ class TrialStore:
         return [images for images, _ in Counter(spec.get("images") for spec in own).most_common()]
 
     def _most_used(self, features: bool) -> str | None:
-        from stopgrad.lab.ledger.features.encoder import PREFIX  # imports torch
-
         own = (
             same[-1]
             for spec, same in self._records.items()

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Literal
+from typing import Any, Literal, cast
 
 from torch import Tensor
 
@@ -22,8 +22,7 @@ from stopgrad.config.schema import RunSettings
 from stopgrad.diagnostics.submodules import mode
 from stopgrad.evaluation.linear import linear_probe
 from stopgrad.evaluation.measures import materialise
-from stopgrad.lab.ledger.features.encoder import on_features
-from stopgrad.lab.ledger.features.training import FeatureTraining
+from stopgrad.lab.ledger.on_features import feature_training, on_features
 from stopgrad.lab.ledger.stages import Stages
 from stopgrad.lab.ledger.trials import as_begun, require_whole_batches
 from stopgrad.lab.ledger.vectors import Vectors
@@ -54,7 +53,7 @@ class Training:
     def of(
         cls, method: str, final_bn: str, seed: int, changes: Mapping[str, Any] | None = None,
         folder: Path | None = None,
-    ) -> "Training | FeatureTraining":  # fmt: skip
+    ) -> "Training":  # fmt: skip
         """Prepare the training of a method of the catalogue.
 
         ``final_bn`` is the final batch normalisation of the projector, "plain" or "none". ``changes`` are
@@ -65,7 +64,9 @@ class Training:
             "device": "cpu", "precision": "fp32", "threads": 1, "projector": {"final_bn": final_bn},
         }  # fmt: skip
         settings = resolve(merge(base, changes or {}))
-        return FeatureTraining(settings) if on_features(settings) else cls.start(settings, folder)
+        if on_features(settings):  # it has the same methods
+            return cast(Training, feature_training(settings))
+        return cls.start(settings, folder)
 
     @classmethod
     def start(cls, settings: RunSettings, folder: Path | None = None) -> "Training":

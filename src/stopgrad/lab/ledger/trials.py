@@ -53,15 +53,14 @@ def train(
 ) -> Result:  # fmt: skip
     """Run a training trial. If the folder ``kept`` is given, it holds the run, and a stopped one resumes."""
     from stopgrad.config.resolve import resolve
-    from stopgrad.lab.ledger.features.encoder import on_features
-    from stopgrad.lab.ledger.features.training import FeatureTraining
     from stopgrad.lab.ledger.linear_evaluation import evaluate
+    from stopgrad.lab.ledger.on_features import feature_training, on_features
     from stopgrad.lab.ledger.protocols import Protocol
     from stopgrad.stored.run import Run
 
     settings = as_begun(resolve(arguments), kept)
     if on_features(settings):
-        summary, epochs = FeatureTraining(settings).run()
+        summary, epochs = feature_training(settings).run()
         return Result(numbers_of(summary), series_of(epochs))
     with run_folder(kept) as folder:
         summary = pretrain(settings, folder, module)

@@ -15,8 +15,7 @@ after the runs.
 {tables.ABOUT}
 
 `stopgrad explore` shows each claim with its picture. [On photographs](photographs.md) shows how to
-test a claim on your own images, and how we estimate
-[what would decide one](photographs.md#what-would-decide-a-claim)."""
+test a claim on your own images."""
 
 OVERVIEW = "ledger.md"
 

@@ -5,7 +5,6 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from dataclasses import asdict, dataclass
 from typing import Any, get_args
 
-from stopgrad.lab.ledger.deciding import about_added_seeds, reason, to_decide
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.rules import (
     FAILS,
@@ -49,8 +48,6 @@ NAMES = {
 OUTCOMES: tuple[str, ...] = get_args(Outcome)
 NONE = "–"
 CONTROL = "untrained encoder (control)"
-PREDICTED = {"collapsed": "z.collapsed", "rank": "z.effective_rank", "epochs": "epoch of arrival"}
-"""Numbers of the theory that are shown (`stopgrad.lab.ledger.prediction`) -> what each predicts."""
 MOST_COLUMNS = 5
 """Maximum number of measures as columns. A table with more is transposed if that makes it narrower."""
 
@@ -170,7 +167,7 @@ def outcome(row: Row) -> str:
 def why(row: Row) -> str:
     """Return the reason for the verdict, or the number of finished trials and the preliminary verdict."""
     if row.verdict is not None:
-        return reason(row)
+        return row.verdict.explained
     there = len(row.finished)
     said = f"{there} of {there + len(row.missing)} trials are there"
     if row.so_far is None:
@@ -185,8 +182,7 @@ def notes(row: Row) -> dict[str, str]:
     found = {
         "What was tried on digits": row.experiment.tried if unconfirmed else "",
         "Digits and photographs": there.experiment.compared if there and there.verdict else "",
-        "To decide it on photographs": to_decide(there) if there else "",
-        "Added seeds on photographs": about_added_seeds(there) if there else "",
+        "Added seeds on photographs": there.added_seeds if there else "",
         "Set-up on cifar10": row.cifar10.set_up if row.cifar10 else "",
     }
     return {heading: text for heading, text in found.items() if text}
@@ -222,9 +218,8 @@ def arms(row: Row) -> Table:
 
     It has our numbers at each scale, the paper's, and the control. The measures are those that
     the rule reads and those that the paper gives; for trained arms, also the linear probe, and the spread and
-    rank of z. Last come the theory's predictions from the linear counterpart, if there is one: collapse,
-    rank, and the epoch when the modes arrive. If a value is missing for some of the experiment's seeds, the
-    table gives the number of seeds that have it.
+    rank of z. If a value is missing for some of the experiment's seeds, the table gives the number of seeds
+    that have it.
     """
     shown = shown_measures(row)
     theirs = row.experiment.paper_numbers
@@ -241,9 +236,6 @@ def arms(row: Row) -> Table:
                 own = [given.get(arm, {}).get(name) for arm in names]
                 said = [NONE if value is None else measures.given(name, value) for value in own]
                 columns.append((f"paper{data and ', '}{data}: {measures.label(name)}", *said))
-    columns += _predicted(row, names, "theory")
-    for scale, there in row.elsewhere.items():
-        columns += _predicted(there, names, f"theory, {scale}")
     if len(shown) > MOST_COLUMNS and len(columns[0]) - 1 < len(columns) - 1:
         columns[0] = ("measure", *columns[0][1:])
         return Table(columns[0], tuple(columns[1:]))
@@ -259,17 +251,6 @@ def _cells(row: Row, name: str, arms: Iterable[str]) -> list[str]:
     own_count |= set(found) if row.missing else set()
     numbers = {arm: [record.result.numbers for record in found.get(arm, {}).values()] for arm in arms}
     return [_cell(name, own, counted=arm in own_count) for arm, own in numbers.items()]
-
-
-def _predicted(row: Row, arms: Iterable[str], heading: str) -> Iterator[tuple[str, ...]]:
-    """Yield columns with the theory's predictions for the arms, if there are any."""
-    said = {
-        arm: [record.result.numbers for record in of_seed.values() if record.result.numbers.get("reached")]
-        for arm, of_seed in row.predicted.items()
-    }
-    for name, measure in PREDICTED.items() if any(said.values()) else ():
-        cells = [_cell(measure, [{measure: n[name]} for n in said.get(arm, []) if name in n]) for arm in arms]
-        yield f"{heading}: {measures.label(measure)}", *cells
 
 
 def cost(row: Row) -> str:

@@ -18,7 +18,6 @@ from stopgrad.lab.page import arms
 from stopgrad.lab.papers.zhang2022.common import LONG_RUN, SHORT
 
 if TYPE_CHECKING:
-    from stopgrad.lab.ledger.features.training import FeatureTraining
     from stopgrad.lab.ledger.training import Training
 
 
@@ -72,7 +71,7 @@ def change_to_center(
     )
 
 
-def _measure(training: "Training | FeatureTraining") -> dict[str, float]:
+def _measure(training: "Training") -> dict[str, float]:
     v = training.vectors()
     center = decompose(unit(torch.cat([v.z1, v.z2]))).center
     bias = _last_bias(training.learner.predictor)

@@ -10,16 +10,10 @@ from typing import NamedTuple
 
 from torch import Tensor, nn
 
-from stopgrad.config.schema import RunSettings
 from stopgrad.errors import UsageError
+from stopgrad.lab.ledger.on_features import PREFIX
 
-PREFIX = "features/"
 _NAME = re.compile(rf"{PREFIX}(.+)\*([1-9]\d*)/([1-9]\d*)-([1-9]\d*)-([1-9]\d*)")
-
-
-def on_features(settings: RunSettings) -> bool:
-    """Return whether a run learns from stored features."""
-    return settings.encoder.name.startswith(PREFIX)
 
 
 class EncoderName(NamedTuple):

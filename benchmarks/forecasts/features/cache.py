@@ -15,6 +15,7 @@ from safetensors import SafetensorError
 from safetensors.torch import load, save
 from torch import Tensor
 
+from benchmarks.forecasts.features.encoder import EncoderName
 from stopgrad._utils.files import whole_file
 from stopgrad._utils.locks import file_lock
 from stopgrad.config.schema import RunSettings
@@ -23,7 +24,6 @@ from stopgrad.data.sources import ArrayPart, DataSettings, load_dataset
 from stopgrad.data.views import Views, evaluation_view
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.measures import materialise
-from stopgrad.lab.ledger.features.encoder import EncoderName
 from stopgrad.lab.ledger.scale import listing
 from stopgrad.lab.ledger.schema import canonical
 
