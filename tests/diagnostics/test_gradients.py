@@ -8,7 +8,7 @@ from torch import nn
 
 from stopgrad import diagnostics as d
 from stopgrad.diagnostics import Gradient, unit
-from stopgrad.diagnostics.monitor import gradient_norms
+from stopgrad.diagnostics.step_measures import gradient_norms
 
 
 def cloud(seed, n=40, dim=6):

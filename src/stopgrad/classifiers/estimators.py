@@ -15,20 +15,26 @@ import torch
 from numpy.typing import ArrayLike, NDArray
 from sklearn.base import BaseEstimator, ClassifierMixin, RegressorMixin
 from sklearn.metrics import accuracy_score, r2_score
-from sklearn.utils.multiclass import check_classification_targets
-from sklearn.utils.validation import check_array, check_is_fitted, column_or_1d, validate_data
+from sklearn.utils.validation import check_array, check_is_fitted, validate_data
 from torch import Tensor
 
 from stopgrad._utils.caller import state_kept
-from stopgrad._utils.order import (
-    ambiguous_index,
-    counts_rows,
-    has_index,
-    matched,
-    shares_index,
-    shuffles_rows,
-)
 from stopgrad.classifiers import choice, trust
+from stopgrad.classifiers._arguments import (
+    Floats,
+    as_column,
+    as_names,
+    detached,
+    drawn_rows,
+    group_numbers,
+    how_asked,
+    in_order,
+    is_missing,
+    marks_of_tables,
+    may_be_class,
+    sample_numbers,
+    sorted_classes,
+)
 from stopgrad.classifiers._joined_groups import MOST_JOINED, are_most_joined
 from stopgrad.classifiers.alignment import NO_LABELS, TWICE, aligned, obstacle
 from stopgrad.classifiers.audit import Audit
@@ -45,17 +51,13 @@ from stopgrad.classifiers.sample_shares import (
     SampleShares,
     counted_classes,
     draw_directed,
-    numbered,
     sample_shares,
     shares_without_labels,
     unknown_among,
 )
 from stopgrad.classifiers.shift import Shift, lowered, measure_shift
 from stopgrad.classifiers.space import Space
-from stopgrad.data.labels.interpreter import meanings
 from stopgrad.errors import UsageError
-
-Floats = NDArray[np.float64]
 
 
 class _FewLabels:
@@ -86,9 +88,9 @@ class _FewLabels:
         """
         if not isinstance(count, Integral) or count < 0:
             raise UsageError(f"count: must be a whole number from 0 on, not {count!r}")
-        vectors = check_array(_detached(X), dtype=np.float32, order="C")
+        vectors = check_array(detached(X), dtype=np.float32, order="C")
         known, given = self._labelled(
-            [None] * len(vectors) if y is None else _in_order(X, y=y)[0], len(vectors)
+            [None] * len(vectors) if y is None else in_order(X, y=y)[0], len(vectors)
         )
         if not isinstance(self, ClassifierMixin):
             if audit is not None or samples is not None:
@@ -100,7 +102,7 @@ class _FewLabels:
             return choice.draw(labels, lots, count)
         space = Space(torch.tensor(vectors))
         if samples is not None:
-            numbers = _sample_numbers(X, samples)[1]
+            numbers = sample_numbers(X, samples)[1]
             labels = replace(labels, asked=np.full(len(lots), RANDOM))  # y does not tell the earlier draws
             found = _shares(space, labels, numbers, labels.classes, ())
             return draw_directed(labels, lots, numbers, found, count)
@@ -128,7 +130,7 @@ class _FewLabels:
     def score(self, X: ArrayLike, y: ArrayLike, sample_weight: ArrayLike | None = None) -> float:
         """Return the accuracy, or the R2 of a regression, on the rows that have a label."""
         predicted = self.predict(X)
-        y, sample_weight = _in_order(X, y=y, sample_weight=sample_weight)
+        y, sample_weight = in_order(X, y=y, sample_weight=sample_weight)
         known, given = self._labelled(y, len(predicted))
         if not known.any():
             raise UsageError("y: no row has a label, so there is nothing to score")
@@ -140,12 +142,12 @@ class _FewLabels:
         return hasattr(self, "_model")
 
     def _training_vectors(self, X: ArrayLike) -> Tensor:
-        checked = validate_data(self, _detached(X), dtype=np.float32, order="C", ensure_min_samples=2)
+        checked = validate_data(self, detached(X), dtype=np.float32, order="C", ensure_min_samples=2)
         return torch.tensor(checked)
 
     def _later_vectors(self, X: ArrayLike) -> Tensor:
         check_is_fitted(self)
-        return torch.tensor(validate_data(self, _detached(X), dtype=np.float64, order="C", reset=False))
+        return torch.tensor(validate_data(self, detached(X), dtype=np.float64, order="C", reset=False))
 
     @state_kept()
     def _outputs(self, X: ArrayLike) -> dict[str, NDArray[Any]]:
@@ -156,12 +158,12 @@ class _FewLabels:
         """Return which of ``count`` rows have a label, and these labels."""
         if y is None:
             raise UsageError(f"{type(self).__name__} requires y to be passed, but the target y is None")
-        column = _column(y, "y", count)
+        column = as_column(y, "y", count)
         # NumPy turns -1 into text when it stands among names
         marks = [] if self.no_label is None else [self.no_label, str(self.no_label)]
-        if self.no_label == -1 or _may_be_class(self.no_label):
-            marks += ["-1", "-1.0", *_marks_of_tables(column, self.no_label)]
-        known = np.array([not _is_missing(label) and label not in marks for label in column.tolist()])
+        if self.no_label == -1 or may_be_class(self.no_label):
+            marks += ["-1", "-1.0", *marks_of_tables(column, self.no_label)]
+        known = np.array([not is_missing(label) and label not in marks for label in column.tolist()])
         given = column[known]
         if given.dtype == object and not any(isinstance(label, str) for label in given):
             given = np.array(given.tolist())
@@ -228,16 +230,16 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
             earlier._groups = self._groups
         vectors = self._training_vectors(X)
         count = len(vectors)
-        y, groups, batches = _in_order(X, y=y, groups=groups, batches=batches)
+        y, groups, batches = in_order(X, y=y, groups=groups, batches=batches)
         known, given = self._labelled(y, count)
         lots = _lots(count)
-        names = None if groups is None else _names(groups, "groups", count)
-        classes, labels = _labels(X, known, given, _asked(_drawn(X, random), lots), earlier, names)
+        names = None if groups is None else as_names(groups, "groups", count)
+        classes, labels = _labels(X, known, given, how_asked(drawn_rows(X, random), lots), earlier, names)
         if len(classes) < 2 or not known.any():
             raise UsageError(
                 f"y: needs labels of more than one class; {self.no_label!r} means no label (see no_label)"
             )
-        numbers = _group_numbers(groups, count)
+        numbers = group_numbers(groups, count)
         fit = fit_classes(Space(vectors), labels, groups=numbers)
         predicted = np.where(known, labels.index, fit.model.scores(vectors).argmax(1).numpy())
         self.figures_ = trust.assess(
@@ -298,7 +300,7 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
             >>> found["b"]["classes"]["dog"]
             {'share': 1.0, 'low': 1.0, 'high': 1.0}
         """
-        names, numbers = _sample_numbers(X, samples)
+        names, numbers = sample_numbers(X, samples)
         if y is None:
             vectors = self._later_vectors(X)
             counted = counted_classes(self.classes_.tolist(), without)
@@ -310,9 +312,11 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
                 self._model, scores.numpy(), chances, unfamiliar, numbers, counted, unknown_among(names)
             )
             return found.named(labels, numbers, names)
-        vectors = torch.tensor(check_array(_detached(X), dtype=np.float32, order="C"))
-        known, given = self._labelled(_in_order(X, y=y)[0], len(vectors))
-        classes, labels = _labels(X, known, given, _asked(_drawn(X, random), _lots(len(vectors))), None)
+        vectors = torch.tensor(check_array(detached(X), dtype=np.float32, order="C"))
+        known, given = self._labelled(in_order(X, y=y)[0], len(vectors))
+        classes, labels = _labels(
+            X, known, given, how_asked(drawn_rows(X, random), _lots(len(vectors))), None
+        )
         found = _shares(Space(vectors), labels, numbers, classes.tolist(), without, unknown_among(names))
         return found.named(labels, numbers, names)
 
@@ -373,11 +377,11 @@ class Regressor(_FewLabels, RegressorMixin, BaseEstimator):
         """
         vectors = self._training_vectors(X)
         count = len(vectors)
-        y, groups, batches = _in_order(X, y=y, groups=groups, batches=batches)
+        y, groups, batches = in_order(X, y=y, groups=groups, batches=batches)
         known, given = self._labelled(y, count)
         if not known.any():
             raise UsageError("y: no row has a measurement")
-        values, numbers = np.full(count, np.nan), _group_numbers(groups, count)
+        values, numbers = np.full(count, np.nan), group_numbers(groups, count)
         values[known] = check_array(given, dtype=np.float64, ensure_2d=False, input_name="y")
         model, self.figures_ = fit_assessed(Space(vectors), values, numbers)
         measured = Labels(("",), np.where(known, 0, -1), np.full(count, GIVEN))
@@ -401,68 +405,6 @@ def _checking(fit: Fit, vectors: Tensor, labels: Labels, audit: Audit) -> Checki
     return Checking.of_fit(fit, vectors, labels, audit)
 
 
-def _detached(values: Any) -> Any:
-    if not isinstance(values, Tensor):
-        return values
-    return (values.float() if values.dtype == torch.bfloat16 else values).numpy(force=True)
-
-
-def _in_order(X: Any, **given: Any) -> list[Any]:
-    """Return values for the rows of ``X``. A Series is matched to its index, or to an earlier Series."""
-    ordered, table = [], X
-    for name, values in given.items():
-        if has_index(values) and values.shape[1:] == (1,):
-            values = values.iloc[:, 0]
-        if shares_index(values, table) and (table is X or not counts_rows(values.index)):
-            values = matched(name, values, table)
-        elif has_index(values) and not counts_rows(values.index):
-            if has_index(table) or shuffles_rows(values.index):
-                raise ambiguous_index(name)
-            table = values
-        ordered.append(values)
-    return ordered
-
-
-def _may_be_class(label: Any) -> bool:
-    """Whether a mark for no label is also the name of an element, a genotype, a grade or a kind of sample."""
-    return isinstance(label, str) and label.strip().casefold() in ("na", "null", "-", "–", "—", "unsorted")
-
-
-def _marks_of_tables(column: NDArray[Any], no_label: Hashable) -> list[str]:
-    """Return the texts that mean no label in a table, and name them. One that may be a class is an error."""
-    texts = {label for label in column.tolist() if isinstance(label, str) and not _is_missing(label)}
-    marks = sorted(text for text, meant in meanings("label", texts).items() if not meant)
-    said = str(no_label).strip().casefold()
-    if doubtful := [text for text in marks if _may_be_class(text) and text.strip().casefold() != said]:
-        raise UsageError(
-            f"y: {doubtful[0]!r} may be a class or no label; say which with no_label=None or "
-            f"no_label={doubtful[0]!r}"
-        )
-    if unusual := [text for text in marks if not text.startswith("-1")]:
-        warnings.warn(f"y: read as no label: {', '.join(unusual)}; no_label=None keeps them", stacklevel=2)
-    return marks
-
-
-def _column(values: ArrayLike, name: str, count: int) -> NDArray[Any]:
-    """Return one value for each row. Lists stay objects, or NaN among names would become the name "nan"."""
-    array = np.array(values, object) if isinstance(values, list | tuple) else _detached(values)
-    column: NDArray[Any] = column_or_1d(array, warn=True)
-    if len(column) != count:
-        raise UsageError(f"{name}: has {len(column):,} entries for {count:,} vectors; give one for each")
-    return column
-
-
-def _names(values: ArrayLike, name: str, count: int) -> list[str | None]:
-    return [None if _is_missing(value) else str(value) for value in _column(values, name, count).tolist()]
-
-
-def _is_missing(value: Any) -> bool:
-    try:
-        return bool(value is None or value != value or value in ("", "nan"))
-    except TypeError:  # pandas.NA is neither true nor false
-        return True
-
-
 def _labels(
     X: ArrayLike, known: Mask, given: NDArray[Any], asked: NDArray[np.str_], earlier: Classifier | None,
     groups: list[str | None] | None = None,
@@ -470,7 +412,7 @@ def _labels(
     """Return the sorted classes, with any earlier ones, and the labels that are ``given`` to some rows."""
     index, count = np.full(len(known), -1), len(given)
     if earlier is None:
-        classes, index[known] = _numbered(given) if count else (given, index[:0])
+        classes, index[known] = sorted_classes(given) if count else (given, index[:0])
         return classes, Labels(tuple(map(str, classes)), index, asked)
     if not isinstance(earlier, Classifier):
         raise UsageError(f"earlier: must be a fitted sg.Classifier, not {type(earlier).__name__}")
@@ -479,35 +421,17 @@ def _labels(
     earlier._later_vectors(X)  # checks that it is fitted, and the width
     both = [*given.tolist(), *earlier.classes_.tolist()]
     has_names = any(isinstance(label, str) for label in both)
-    classes, numbers = _numbered(np.array(both, object if has_names else None))
+    classes, numbers = sorted_classes(np.array(both, object if has_names else None))
     index[known], names = numbers[:count], tuple(map(str, classes))
     model = copy.copy(earlier._model)
     model.classes = [names[number] for number in numbers[count:]]  # 1 may have become 1.0
     return classes, added_to(examples_in(model, earlier._groups), Labels(names, index, asked), groups=groups)
 
 
-def _numbered(given: NDArray[Any]) -> tuple[NDArray[Any], Ints]:
-    """Return the sorted classes, and the position of each label among them."""
-    if len({isinstance(label, str) for label in given}) > 1:
-        raise UsageError("y: mixes names and numbers; if one of them means no label, give it as no_label")
-    if given.dtype.kind not in "iubUO":
-        check_classification_targets(given)
-    return np.unique(given, return_inverse=True)
-
-
-def _group_numbers(groups: ArrayLike | None, count: int) -> Tensor | None:
-    """Number the groups. A row without one is a group of its own."""
-    if groups is None:
-        return None
-    numbers: dict[Hashable, int] = {}
-    names = [object() if _is_missing(name) else name for name in _column(groups, "groups", count).tolist()]
-    return torch.tensor([numbers.setdefault(name, len(numbers)) for name in names])
-
-
 def _compared(examples: Examples, batches: ArrayLike | None) -> BatchFigures | None:
     if batches is None:
         return None
-    figures = batch_figures(examples, _names(batches, "batches", len(examples.vectors)))
+    figures = batch_figures(examples, as_names(batches, "batches", len(examples.vectors)))
     if figures is not None and figures["warning"]:
         warnings.warn(figures["warning"], stacklevel=4)
     return figures
@@ -515,18 +439,6 @@ def _compared(examples: Examples, batches: ArrayLike | None) -> BatchFigures | N
 
 def _lots(count: int) -> Floats:
     return lots_of([str(row) for row in range(count)])
-
-
-def _drawn(X: ArrayLike, random: Any) -> Any:
-    if has_index(random) and getattr(random, "dtype", None) == np.bool_:
-        return _in_order(X, random=random)[0].eq(True)  # a row that it lacks was not drawn
-    return random
-
-
-def _sample_numbers(X: Any, samples: ArrayLike) -> tuple[list[str], Ints]:
-    """Return the names of the samples in natural order, and each row's position among them."""
-    given = _names(_in_order(X, samples=samples)[0], "samples", len(X))
-    return numbered([name or "" for name in given])
 
 
 def _shares(
@@ -543,15 +455,3 @@ def _shares(
     outputs, scores = fit.model.predict_with_scores(space.vectors)
     unfamiliar = outputs["unfamiliar"].numpy()
     return sample_shares(labels, fit.held, scores.numpy(), unfamiliar, samples, counted, unknown)
-
-
-def _asked(random: ArrayLike | None, lots: Floats) -> NDArray[np.str_]:
-    """Return how each row was asked for. A sample of `suggest` stands for all rows, another for the rest."""
-    drawn = np.zeros(len(lots), bool)
-    if random is not None and np.size(rows := np.asarray(_detached(random))):
-        try:
-            drawn[rows] = True
-        except IndexError:
-            raise UsageError(f"random: give row numbers below {len(lots):,}, or a mask of all rows") from None
-    is_suggested = drawn.any() and lots[drawn].max() < RESERVED
-    return np.where(drawn, RANDOM, CHOSEN if is_suggested else GIVEN)

@@ -20,25 +20,27 @@ from torch import Tensor, nn
 from stopgrad._utils.ranks import of_ranks, world_size
 from stopgrad._utils.uncompiled import uncompiled
 from stopgrad.diagnostics.attached import Attached
-from stopgrad.diagnostics.choices import of_neighbours, of_probabilities
 from stopgrad.diagnostics.diagnosis import Diagnosis, Reading
 from stopgrad.diagnostics.doctor import examine
 from stopgrad.diagnostics.readings_file import as_line
 from stopgrad.diagnostics.remedies import throws
 from stopgrad.diagnostics.rules import IDENTICAL, lost_directions
-from stopgrad.diagnostics.spread import alignment, pixel_correlation, view_correlation, view_noise
-from stopgrad.diagnostics.statistics import VectorStatistics
+from stopgrad.diagnostics.spread import alignment, view_correlation
+from stopgrad.diagnostics.step_measures import (
+    check_step,
+    gathered_rows,
+    gradient_norms,
+    has_spread,
+    measures_of,
+    of_targets,
+    of_views,
+)
 from stopgrad.diagnostics.targets import Matrices, following, of_parts
-from stopgrad.diagnostics.tokens import of_tokens
 
 # Largest number of rows of a node that are measured in a reading
-ROWS = 256
 # Number of images whose pixels are compared with their neighbours
-PICTURES = 8
 # Number of images whose tokens are measured
-TOKENS_OF = 64
 # Fewer images can share a prototype or a neighbour by chance
-FEWEST_CHOICES = 16
 # Two directions with at least this cosine are equal, up to rounding
 SAME = 0.999
 # Share of the budget to aim at, because the time of steps and of readings varies
@@ -167,14 +169,14 @@ class Monitor:
             return None
         began = time.perf_counter()
         nodes = {"z": (z1, z2), "p": (p1, p2), "t": (t1, t2)}
-        _check(nodes, loss)
-        if not _has_spread(z1):
+        check_step(nodes, loss)
+        if not has_spread(z1):
             self._step += 1
             return None
         found = {} if online is None else self._movement(online, target)
         if lr is not None:
             found["lr"] = float(lr)
-        found |= _of_targets(probabilities, tokens, positions, neighbours)
+        found |= of_targets(probabilities, tokens, positions, neighbours)
         reading = self._read(nodes, loss, model, found, z_eval, views)
         self._take(reading, time.perf_counter() - began)
         return reading
@@ -321,7 +323,7 @@ class Monitor:
         if not (self.due and seen.saw_views):
             self._step += not self.due
             return
-        if (z := seen.nodes()["z"][0]) is not None and not _has_spread(z):
+        if (z := seen.nodes()["z"][0]) is not None and not has_spread(z):
             self._step += 1
             return
         began = time.perf_counter()
@@ -354,14 +356,14 @@ class Monitor:
         if targets:
             found.setdefault("target_gradient", float(any(t.requires_grad for t in targets)))
         if len(views) > 1 and views[0].shape == views[1].shape and len(views[0]) > 1:
-            found |= _of_views(*views[:2])
+            found |= of_views(*views[:2])
         if model is not None:
             found |= gradient_norms(dict(model.named_children()))
         with torch.no_grad():
-            rows = {name: [_rows(x) for x in pair if x is not None] for name, pair in nodes.items()}
-            measures = {name: _measures(views) for name, views in rows.items() if views}
-            if z_eval is not None and _has_spread(z_eval):
-                measures["z_eval"] = _measures([_rows(z_eval)])
+            rows = {name: [gathered_rows(x) for x in pair if x is not None] for name, pair in nodes.items()}
+            measures = {name: measures_of(views) for name, views in rows.items() if views}
+            if z_eval is not None and has_spread(z_eval):
+                measures["z_eval"] = measures_of([gathered_rows(z_eval)])
             z = rows["z"]
             if len(z) == 2:
                 found["view_distance"] = float(alignment(*z))
@@ -417,29 +419,6 @@ def examine_loop(readings: Sequence[Reading], facts: Mapping[str, Any]) -> Diagn
     return examine(readings, {**facts, **inferred})
 
 
-def _check(nodes: Mapping[str, tuple[Tensor | None, Tensor | None]], loss: Tensor | float | None) -> None:
-    """Refuse the arguments of `Monitor.step` unless they are the vectors of one batch."""
-    given = {f"{name}{view}": x for name, pair in nodes.items() for view, x in enumerate(pair, start=1)}
-    shapes = {}
-    for name, x in given.items():
-        if isinstance(x, Tensor) and x.ndim > 1:
-            shapes[name] = tuple(x.flatten(1).shape)
-        elif x is not None or name == "z1":
-            found = tuple(x.shape) if isinstance(x, Tensor) else type(x).__name__
-            raise ValueError(f"monitor.step: {name} is the tensor (B, D) of one view, got {found}")
-    for name, pair in nodes.items():
-        if len({shapes.get(f"{name}{view}") for view in (1, 2) if pair[view - 1] is not None}) > 1:
-            both = " and ".join(str(shapes[f"{name}{view}"]) for view in (1, 2))
-            raise ValueError(f"monitor.step: {name}1 and {name}2 are two views of one batch, got {both}")
-    if isinstance(loss, Tensor) and loss.numel() != 1:
-        raise ValueError(f"monitor.step: loss is one number, got a tensor {tuple(loss.shape)}")
-
-
-def _has_spread(x: Tensor) -> bool:
-    """Whether all ranks together have two or more rows. A single one would look like a collapse."""
-    return sum(of_ranks(float(len(x)))) > 1
-
-
 def _lacks_predictor(readings: Sequence[Reading]) -> bool:
     """Whether the loss does nothing but pull z itself straight towards the other view's z.
 
@@ -490,70 +469,3 @@ def unjudged(readings: Sequence[Reading], found: Mapping[str, Any]) -> tuple[str
     if "view_distance" not in scalars:
         says.append("Only one view was seen, so two views of an image could not be compared.")
     return tuple(says)
-
-
-def gradient_norms(parts: Mapping[str, nn.Module]) -> dict[str, float]:
-    """Return the l2 norm of the gradient of each part that has one, as ``gradient_norm_NAME``.
-
-    It is NaN or infinite if a gradient is.
-    """
-    norms = {}
-    for name, part in parts.items():
-        gradients = [w.grad.detach() for w in part.parameters() if w.grad is not None]
-        if gradients:
-            each = [g.norm(dtype=torch.promote_types(g.dtype, torch.float32)) for g in gradients]
-            norms[f"gradient_norm_{name}"] = float(torch.stack([x.to(each[0].device) for x in each]).norm())
-    return norms
-
-
-def _of_views(first: Tensor, second: Tensor) -> dict[str, float]:
-    """Return the finite measures of two raw views (B, ...), as means over the ranks."""
-    found = {"sigma2": view_noise(first, second)}
-    if first.ndim == 4:
-        found["pixel_correlation"] = pixel_correlation(first[:PICTURES])
-        found["channels"] = float(first.shape[1])
-    means = {name: fmean(of_ranks(value)) for name, value in found.items()}
-    return {name: value for name, value in means.items() if math.isfinite(value)}
-
-
-@torch.no_grad()
-def _of_targets(
-    probabilities: Tensor | None, tokens: Tensor | None, positions: Tensor | None, neighbours: Tensor | None
-) -> dict[str, float]:
-    """Return the finite measures of those that are given, as means over the ranks."""
-    given = {
-        "probabilities": probabilities,
-        "tokens": tokens,
-        "positions": positions,
-        "neighbours": neighbours,
-    }
-    for name, x in given.items():
-        if x is not None and (not isinstance(x, Tensor) or x.ndim != 2 + (name == "tokens")):
-            raise ValueError(f"monitor.step: {name} is a tensor with {2 + (name == 'tokens')} axes")
-    found: dict[str, float] = {}
-    for x, measure in ((probabilities, of_probabilities), (neighbours, of_neighbours)):
-        if x is not None and len(rows := _rows(x)) >= FEWEST_CHOICES:
-            found |= measure(rows)
-    if tokens is not None:
-        own = of_tokens(tokens[:TOKENS_OF], None if positions is None else positions[:TOKENS_OF])
-        found |= {name: fmean(of_ranks(own.get(name, math.nan))) for name in ("token_std", "position_share")}
-    return {name: value for name, value in found.items() if math.isfinite(value)}
-
-
-def _measures(views: Sequence[Tensor]) -> dict[str, Any]:
-    """Return the measures of the first view (N, D), see `VectorStatistics`; NaN is left out."""
-    statistics = VectorStatistics(views[0].shape[1])
-    statistics.update(views[0])
-    measures = statistics.compute(spectrum=False)
-    return {name: value for name, value in measures.items() if value == value}
-
-
-def _rows(x: Tensor) -> Tensor:
-    """Return at most `ROWS` rows from all ranks, detached and in float32. (N, D)"""
-    own = x.detach().flatten(1)[: max(2, ROWS // world_size())].float().contiguous()
-    if world_size() == 1:
-        return own
-    counts = [int(count) for count in of_ranks(float(len(own)))]  # sizes may differ in the last batch
-    parts = [own.new_empty(max(counts), own.shape[1]) for _ in counts]
-    dist.all_gather(parts, nn.functional.pad(own, (0, 0, 0, max(counts) - len(own))))
-    return torch.cat([part[:count] for part, count in zip(parts, counts, strict=True)])
