@@ -26,9 +26,9 @@ def assert_same_vectors(run, whole, tolerance):
 
 
 def assert_same_classes(run, whole):
-    result, then = sg.classify(run, quiet=True), pd.read_csv(f"{whole}.csv").fillna("")
+    result, then = sg.classify(run, quiet=True), pd.read_csv(f"{whole}.csv").astype(object).fillna("")
     for column in {"id", "label", "group", "class"} & set(then):
-        assert result.table[column].fillna("").tolist() == then[column].tolist(), column
+        assert result.table[column].astype(object).fillna("").tolist() == then[column].tolist(), column
     return result
 
 

@@ -6,6 +6,7 @@ import json
 import lzma
 import shutil
 import sys
+import warnings
 from contextlib import contextmanager, nullcontext
 from pathlib import Path
 from unittest.mock import Mock
@@ -167,7 +168,9 @@ def assert_encodes(name, encoder, *others):
     assert all(other.transform == encoder.transform for other in others)
     with np.load(f"{name}-results/images.npz") as then, torch.no_grad():
         ids = then["ids"]
-        images = torch.stack([encoder.transform(f"images/{file}") for file in ids])
+        with warnings.catch_warnings(record=True) as said:  # some runs have a range, and also 8-bit pictures
+            images = torch.stack([encoder.transform(f"images/{file}") for file in ids])
+        assert all("range is not applied" in str(one.message) for one in said)
         for one in (encoder, *others):
             assert_same(one(images), then["vectors"], name)
     return dict(zip(ids, images, strict=True))

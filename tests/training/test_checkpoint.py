@@ -28,7 +28,7 @@ def test_round_trip(tmp_path):
 def test_hostile_checkpoint_runs_nothing(tmp_path):
     for path, write in (
         (tmp_path / "a.ckpt", lambda p: torch.save({"format": 1, "x": Hostile()}, p)),
-        (tmp_path / "b.ckpt", lambda p: p.write_bytes(pickle.dumps(Hostile()))),
+        (tmp_path / "b.ckpt", lambda p: p.write_bytes(pickle.dumps(Hostile(), protocol=2))),
     ):
         write(path)
         with pytest.raises(UsageError, match="not a checkpoint"):

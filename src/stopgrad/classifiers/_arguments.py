@@ -7,6 +7,7 @@ from typing import Any
 import numpy as np
 import torch
 from numpy.typing import ArrayLike, NDArray
+from sklearn.utils import assert_all_finite
 from sklearn.utils.multiclass import check_classification_targets
 from sklearn.utils.validation import column_or_1d
 from torch import Tensor
@@ -66,7 +67,7 @@ def marks_of_tables(column: NDArray[Any], no_label: Hashable) -> list[str]:
             f"y: {doubtful[0]!r} may be a class or no label; say which with no_label=None or "
             f"no_label={doubtful[0]!r}"
         )
-    if unusual := [text for text in marks if not text.startswith("-1")]:
+    if unusual := [text for text in marks if not text.startswith("-1") and text.strip().casefold() != said]:
         warnings.warn(f"y: read as no label: {', '.join(unusual)}; no_label=None keeps them", stacklevel=2)
     return marks
 
@@ -96,6 +97,7 @@ def sorted_classes(given: NDArray[Any]) -> tuple[NDArray[Any], Ints]:
     if len({isinstance(label, str) for label in given}) > 1:
         raise UsageError("y: mixes names and numbers; if one of them means no label, give it as no_label")
     if given.dtype.kind not in "iubUO":
+        assert_all_finite(given, input_name="y")
         check_classification_targets(given)
     return np.unique(given, return_inverse=True)
 

@@ -179,7 +179,8 @@ def solve_stiff(
 
     def slopes(y: np.ndarray, share: float) -> np.ndarray:
         check_cancelled()
-        return (end * np.array(rates(share * end, y.reshape(-1, unknowns).T, given, np))).T.ravel()
+        with np.errstate(over="ignore"):  # the result is checked
+            return (end * np.array(rates(share * end, y.reshape(-1, unknowns).T, given, np))).T.ravel()
 
     start, band = torch.stack(y0, dim=1).cpu().numpy().ravel(), unknowns - 1
     (_, found), told = odeint(

@@ -153,7 +153,7 @@ def fit_projector(projector: nn.Module, features: Tensor, targets: Tensor) -> No
         return
     from sklearn.linear_model import Ridge  # imported here because it takes seconds, which other runs save
 
-    ridge = Ridge(alpha=SHRINKAGE * len(features) * float(features.var(dim=0).mean()))
+    ridge = Ridge(alpha=SHRINKAGE * len(features) * (float(features.var(dim=0).mean()) or 1.0))
     ridge.fit(features.cpu().double().numpy(), targets.cpu().double().numpy())
     with torch.no_grad():
         linear.weight.copy_(torch.from_numpy(ridge.coef_).to(linear.weight.dtype))

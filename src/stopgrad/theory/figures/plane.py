@@ -84,8 +84,8 @@ class Plane:
 
     def p_nullcline(self, points: int) -> tuple[np.ndarray, np.ndarray]:
         """Return the curve p' = 0 for eta > 0, with p between 0 and tau / kappa. p and s, (points,) each"""
-        p = np.linspace(0, self.tau / self.kappa, points + 2)[1:-1]
-        return p, self.eta * p / (self.alpha_p * (self.tau - self.kappa * p))
+        share = np.linspace(0, 1, points + 2)[1:-1]
+        return share * self.tau / self.kappa, self.eta * share / (self.alpha_p * self.kappa * (1 - share))
 
     def s_nullclines(self) -> list[float]:
         """Return the values of p at which s' = 0 for every s, for eta > 0."""

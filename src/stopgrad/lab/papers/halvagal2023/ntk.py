@@ -11,7 +11,7 @@ from typing import Literal
 import numpy as np
 import torch
 from torch import Tensor, nn
-from torch.func import functional_call, jacrev, jvp
+from torch.func import functional_call, jacrev
 
 from stopgrad.lab.ledger.rules import All, Always, DecisionRule, HoldsIf
 from stopgrad.lab.ledger.schema import Arm, Experiment, Result
@@ -90,8 +90,11 @@ def _velocity(network: nn.Module, x: Tensor, basis: Tensor, down: Tensor) -> Ten
     """Return zhat' (D, M) while theta descends the loss, of which ``down`` is minus the gradient by zhat."""
     theta = _weights(network)
     steps = torch.autograd.grad((network(x) @ basis * down).sum(), list(network.parameters()))
-    step = dict(zip(theta, steps, strict=True))
-    return jvp(lambda weights: functional_call(network, weights, (x,)) @ basis, (theta,), (step,))[1]
+
+    def outputs(*weights: Tensor) -> Tensor:
+        return functional_call(network, dict(zip(theta, weights, strict=True)), (x,)) @ basis
+
+    return torch.autograd.functional.jvp(outputs, tuple(theta.values()), steps)[1]
 
 
 def _weights(network: nn.Module) -> dict[str, Tensor]:
