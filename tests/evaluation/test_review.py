@@ -2,6 +2,7 @@
 
 from itertools import pairwise
 
+import numpy as np
 import pytest
 import torch
 from PIL import Image
@@ -104,7 +105,7 @@ def test_folds_are_added_only_to_a_small_drawn_test_part():
 
 
 @pytest.mark.usefixtures("quick_probes")
-def test_probe_shows_each_encoder_of_a_run_as_what_it_is(stopgrad, tmp_path, draw, monkeypatch):
+def test_probe_shows_each_encoder_of_a_run_as_what_it_is(stopgrad, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setitem(WIDTHS, "convnet-64", (8, 16, 16, 16))
     monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda *_: None)
@@ -112,7 +113,9 @@ def test_probe_shows_each_encoder_of_a_run_as_what_it_is(stopgrad, tmp_path, dra
         (folder := tmp_path / ("photos", "other")[number >= 80] / "ab"[number % 2]).mkdir(
             parents=True, exist_ok=True
         )
-        Image.fromarray(draw(16, 16, number)).save(folder / f"{number}.bmp")
+        Image.fromarray(np.random.default_rng(number).integers(0, 256, (16, 16, 3), np.uint8)).save(
+            folder / f"{number}.bmp"
+        )
     own = {"recipe": "one-core", "epochs": 1, "batch_size": 16, "view_size": 16, "quiet": True}
     solved = sg.pretrain("photos", "byol", "solved", **own)
     with monkeypatch.context() as patched:

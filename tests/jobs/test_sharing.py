@@ -225,3 +225,14 @@ def test_the_example_for_timm_turns_a_photograph_upright(in_scratch):
     ours = sg.load_encoder("runs/mine/exported")
     expected = ours(ours.transform("query.jpg")[None]).detach()
     torch.testing.assert_close(found["vector"], expected, rtol=0, atol=0.01 * float(expected.max()))
+
+
+def test_no_onnx_file_is_written_for_jpegs_that_the_run_decodes_smaller(run, monkeypatch):
+    monkeypatch.setattr("stopgrad.runs.loading.LoadedRun.decodes_fast", True)
+    for file in sorted(paint(Path("large"), range(6)).iterdir()):
+        Image.open(file).resize((640, 640)).save(file.with_suffix(".jpg"))
+        file.unlink()
+    labels = {f"{i:03}.jpg": KINDS[i % 3] for i in range(6)}
+    with pytest.raises(UsageError, match="decodes large JPEGs at a smaller size"):
+        sg.classify(run, data="large", labels=labels, onnx="model.onnx")
+    assert not Path("model.onnx").exists()

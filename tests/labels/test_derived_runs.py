@@ -251,6 +251,10 @@ def test_embed_and_classify_read_a_corrected_table_and_else_the_copy(first):
     sg.embed("new", "v.npz", part="all", quiet=True)
     assert np.load("v.npz")["classes"].tolist() == ["a", "c"]
     assert set(sg.classify("new", quiet=True).table["class"]) == {"a", "c"}
+    Path("labels.csv").write_text('file,class\n0.png,"a\n', "utf-8")
+    with pytest.raises(UsageError, match=r"its labels cannot be read .* add --labels none"):
+        sg.embed("new", "v.npz", part="all", quiet=True)
+    assert sg.embed("new", "v.npz", part="all", labels="none", quiet=True)["images"] == COUNT
     Path("labels.csv").unlink()
     result = sg.classify("new", quiet=True)
     assert set(result.table["class"]) == {"a", "b"}
