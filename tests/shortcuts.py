@@ -177,3 +177,13 @@ def quick_probes() -> Iterator[None]:
         patch.setattr("stopgrad.evaluation.linear.GRID", (1.0,))
         patch.setattr("stopgrad.evaluation.linear.MAX_ITERATIONS", 5)
         yield
+
+
+@pytest.fixture(scope="module")
+def no_near_copies() -> Iterator[None]:
+    """For tests whose drawn pictures are so alike that they would be left out of the scores."""
+    import torch
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("stopgrad.evaluation.copies.likeness", lambda first, *_: torch.zeros(len(first)))
+        yield

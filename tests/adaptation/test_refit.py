@@ -18,7 +18,7 @@ from stopgrad.stored.run import Run, RunFolder
 
 from .savings import take
 
-pytestmark = pytest.mark.usefixtures("quick_runs")
+pytestmark = pytest.mark.usefixtures("no_near_copies", "quick_runs")
 
 
 def names(numbers):

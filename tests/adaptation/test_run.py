@@ -25,7 +25,7 @@ from stopgrad.stored.run import Run
 from .conftest import PUBLISHED, settings_of
 from .savings import STEPS, narrow_encoders, take
 
-pytestmark = pytest.mark.usefixtures("quick_runs")
+pytestmark = pytest.mark.usefixtures("no_near_copies", "quick_runs")
 
 
 @pytest.fixture(scope="module")
@@ -86,7 +86,8 @@ def test_a_wrong_guess_is_announced_and_labels_overrule_it(stripes, sources, tmp
     monkeypatch.setattr("stopgrad.adaptation.sources.LOOKED_AT", 256)
     monkeypatch.setattr(results, "_about", Mock(wraps=results._about))
     checked = sg.adapt(data, tmp_path, sources=sources[1:], views=4, brief=True)
-    assert (checked["adapted"]["ignored"], checked["knn"]) == (["flip"], 1)  # a flip changes no class
+    assert checked["adapted"]["ignored"] == ["flip"]  # a flip changes no class
+    assert checked["linear_probe"] == 1
     assert "guessed not to matter in these images: rotation and flip" in caplog.text
     features, fitted, *rest = results._about.call_args.args
     fitted.about["chosen"]["views"] = "both"
