@@ -13,6 +13,7 @@ from playwright.sync_api import expect
 
 import stopgrad as sg
 from stopgrad.classifiers.layout import lay_out
+from stopgrad.data.labels.tables.sheet import REVISION
 
 from ..objects.fields import CENTRES, HEIGHT, WIDTH, found, kind_at, write_study
 
@@ -48,6 +49,7 @@ def table(file=FILE):
 
 def save(copy, columns=("id", "label", "asked"), **edits):
     """Save rows as a spreadsheet does, with new labels by id."""
+    columns = [*columns, *[REVISION] * any(REVISION in row for row in copy)]
     with FILE.open("w", encoding="utf-8-sig", newline="") as file:
         writer = csv.DictWriter(file, columns, extrasaction="ignore")
         writer.writeheader()

@@ -58,30 +58,27 @@ def test_excels_plain_csv_is_read_while_the_page_is_open(start):
 
 def test_a_spreadsheets_save_is_merged_and_only_a_row_that_both_changed_is_disputed(start):
     labels, page = give(), start()
+    labels |= answer(page, 1)
     copy = rows()
-    labels |= (lacking := answer(page, 3))
+    labels |= answer(page, 3)
     save(copy, **{"001.png": "fat"})
-    expect(page.get_by_role("dialog")).to_contain_text("labels.csv lacks 3 answers")
-    expect(page.locator("dialog figcaption > :first-child")).to_have_count(3)
-    assert set(page.locator("dialog figcaption > :first-child").all_inner_texts()) == set(lacking)
-    check_accessibility(page)
-    press(page, "Enter", "1")
-    choose(page, "Add my answers")
+    until(page, lambda: table() == labels | {"001.png": "fat"})
     expect(page.get_by_role("dialog")).to_have_count(0)
-    assert table() == labels | {"001.png": "fat"}
 
     copy, page = rows(), start("review?name=tumor&id=003.png")
     name_it(page, "stroma")
     save(copy, **{"003.png": "mucosa"})
     expect(page.locator(".question img")).to_have_attribute("alt", "003.png")
     expect(page.get_by_role("button", name="File: “mucosa”")).to_be_visible()
+    check_accessibility(page)
+    press(page, "Enter", "1")
     choose(page, "Page: “stroma”")
     expect(page.get_by_role("dialog")).to_have_count(0)
     assert table() == labels | {"001.png": "fat", "003.png": "stroma"}
 
 
 @pytest.mark.parametrize("is_merged", [True, False])
-def test_an_older_copy_stays_as_it_is_until_the_user_has_chosen(start, is_merged):
+def test_a_table_without_revisions_stays_as_it_is_until_the_user_has_chosen(start, is_merged):
     labels, page = give(), start("review?name=mucosa" * is_merged)
     copy = FILE.read_bytes()
     if is_merged:
@@ -96,7 +93,7 @@ def test_an_older_copy_stays_as_it_is_until_the_user_has_chosen(start, is_merged
         expect(page.locator(".question img")).to_have_count(5 if is_merged else 2)
         page.wait_for_timeout(1200)
         assert FILE.read_bytes() == copy
-    choose(page, "Use the file as it is")
+    choose(page, "The file, for all")
     expect(summary(page)).to_contain_text("15 of 150 labelled")
     expect(page.get_by_role("dialog")).to_have_count(0)
     assert (table(), sorted(keys(page).values())) == (labels, sorted(KINDS))
@@ -105,8 +102,9 @@ def test_an_older_copy_stays_as_it_is_until_the_user_has_chosen(start, is_merged
 
 @pytest.mark.parametrize("in_the_page", [True, False])
 def test_a_class_that_is_renamed_on_one_side_and_given_on_the_other_is_asked_about(start, in_the_page):
-    labels, page = give(), start("review" * in_the_page)
-    copy = rows()
+    labels, page = give(), start()
+    labels |= answer(page, 1)
+    copy, page = rows(), start("review" * in_the_page)
     if in_the_page:
         rename(page, "cancer")
         labels["099.png"] = "tumor"
@@ -114,7 +112,6 @@ def test_a_class_that_is_renamed_on_one_side_and_given_on_the_other_is_asked_abo
     else:
         labels |= type_name(page, "tumor")
         save([row | {"label": row["label"].replace("tumor", "cancer")} for row in copy])
-    choose(page, "Add my answers")
     expect(page.get_by_role("dialog")).to_contain_text("Are “tumor” and “cancer” one class?")
     choose(page, "Merge into “cancer”")
     expect(page.get_by_role("dialog")).to_have_count(0)
@@ -133,10 +130,12 @@ def test_all_tabs_share_one_history_that_says_what_it_does(start):
     press(page, REDO)
     assert table() == confirmed
     save(rows(), **dict.fromkeys(confirmed.keys() - labels.keys(), "fat"))
-    choose(page, "The file, for all")
-    expect(page.get_by_role("dialog")).to_have_count(0)
-    press(page, UNDO)
-    expect(page.locator(".saved")).to_contain_text("Nothing has changed")
+    start.stop()
+    page = start()
+    for words, then in (("the edits in labels.csv", confirmed), ("“tumor”", labels)):
+        press(page, UNDO)
+        expect(page.locator(".saved")).to_have_text(f"Took back: {words} for 24 images.")
+        assert table() == then
 
 
 def test_a_mended_table_and_a_deleted_column_need_nothing_more(start):
@@ -146,7 +145,7 @@ def test_a_mended_table_and_a_deleted_column_need_nothing_more(start):
     expect(page.locator(".alarm")).to_contain_text("quotation mark")
     save(copy, ("id", "label"))
     expect(page.locator(".alarm")).to_be_hidden()
-    until(page, lambda: rows() == copy)
+    until(page, lambda: [row.get("asked") for row in rows()] == ["random"] * 2)
     labels |= answer(page, 1)
     assert (table(), {row["asked"] for row in rows()}) == (labels, {"random"})
 

@@ -170,11 +170,13 @@ class Person:
         """Correct one of the first rows in a copy that may be old, and sort it anew."""
         row = self.random.choice([row for row in self.copy if "005" < row["id"] < "030"])
         if row["id"] not in self.touched and row["label"] and not any(row["id"] in one for one in self.done):
-            row["label"] = self.labels[row["id"]] = self.random.choice(KINDS)
+            old, row["label"] = row["label"], self.random.choice(KINDS)
+            if row["label"] != old:  # an edit is a step like any other
+                self.done.append({row["id"]: (self.labels[row["id"]], row["label"])})
+                self.labels[row["id"]] = row["label"]
+                self.touched.add(row["id"])
         self.random.shuffle(self.copy)
         save(self.copy)
-        if not self.is_right():
-            self.page.get_by_role("button", name="Add my answers").click()
         until(self.page, self.is_right)
         self.reload()
 
@@ -196,7 +198,8 @@ def test_a_random_walk_ends_with_the_labels_that_the_screens_showed(start, seed)
     assert {name.rstrip(" 1") for name in names + sources.all_inner_texts()} == {*ALONE, *MANY, CHECK}
     steps = [*ALONE, *MANY, CHECK, CHECK, person.rename, person.reload, person.go_back, person.open_the_table]
     steps += [person.save_the_table, *[person.redo] * 2, *[person.undo] * 4]
-    for one in ["One by one", *person.random.sample(steps, len(steps)), "Latest", person.save_the_table]:
+    steps = ["One by one", person.open_the_table, *person.random.sample(steps, len(steps))]
+    for one in [*steps, "Latest", person.save_the_table]:
         person.label(one) if isinstance(one, str) else one()
         assert person.is_right(), one
     assert person.used == {*ALONE, *MANY, CHECK}

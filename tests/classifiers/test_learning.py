@@ -8,6 +8,7 @@ from sklearn.kernel_ridge import KernelRidge
 
 from stopgrad.classifiers import choice, ridge, trust
 from stopgrad.classifiers.classifier import fit_classes
+from stopgrad.classifiers.held_out import correction, hold_out, solve_classes
 from stopgrad.classifiers.labels import CHOSEN, GIVEN, RANDOM, RESERVED, SKIPPED, Entry, Labels, lots_of
 from stopgrad.classifiers.regression import fit_values
 from stopgrad.classifiers.space import Space
@@ -34,6 +35,20 @@ def test_the_solution_and_its_left_out_values_are_scikit_learns():
     np.testing.assert_allclose(solution.weights, theirs.fit(kernel, targets).dual_coef_, atol=1e-4)
     without = theirs.fit(kernel[1:, 1:], targets[1:]).predict(kernel[:1, 1:])
     np.testing.assert_allclose(solution.left_out[:1], without, atol=1e-4)
+
+
+@pytest.mark.parametrize("change", ["added", "corrected", "removed"])
+def test_a_correction_gives_the_scores_of_a_new_fit(change):
+    vectors, truth = clusters(100, 100, 100, noise=0.5)
+    rows, every = [0, 100, 200, *range(1, 300, 2)], torch.arange(300)
+    before, other = labelled(truth, rows), truth.copy()
+    other[[2, 5]] = 1
+    later = {"added": [*rows, 2, 4], "corrected": rows, "removed": rows[:-1]}[change]
+    after, held = labelled(truth if change == "removed" else other, later), hold_out(Space(vectors), before)
+    refitted = solve_classes(held.space, after, torch.tensor(later)).scores(held.space, every)
+    old = held.solution.scores(held.space, every)
+    new = old + correction(held, before, after).scores(held.space, every)
+    assert (new - refitted).abs().max() < 0.1 * (old - refitted).abs().max()
 
 
 def test_labels_beyond_the_support_count_and_are_left_out_exactly(monkeypatch):

@@ -49,7 +49,7 @@ NEVER = {
 # A migration counts as a part of the unit whose files it converts. Only that of pickles is at the bottom.
 MIGRATIONS = {
     "stretches": "evaluation",
-    **dict.fromkeys(("checkpoints", "exports", "metrics", "settings"), "stored"),
+    **dict.fromkeys(("checkpoints", "exports", "metrics", "projects", "settings"), "stored"),
     "vectors": "embedding",
     "pieces": "embedding",
     "outputs": "jobs",

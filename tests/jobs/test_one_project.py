@@ -52,6 +52,16 @@ def test_the_masks_that_were_named_last_hold_for_the_run_and_its_page(cells):
     assert (followed(page), sg.classify("run", quiet=True).images) == (30, 30)
 
 
+def test_all_runs_of_a_project_follow_its_new_masks(cells):
+    shutil.copytree("run", "other")
+    write_study(3, "masks2", ids=range(1, 11), radius=9)
+    sg.classify("run", labels=FILE, objects="masks2", quiet=True)
+    result = sg.classify("other", labels=FILE, quiet=True)
+    assert (result.images, "with the objects in" in str(result.notes)) == (30, True)
+    sg.classify("other", objects="masks", quiet=True)
+    assert sg.classify("run", quiet=True).images == 36
+
+
 def test_a_mask_that_comes_while_the_objects_are_found_is_noticed(cells, monkeypatch):
     (page, _), begin = cells, Labelling.__init__
 

@@ -100,7 +100,7 @@ def test_a_second_tab_neither_overwrites_nor_undoes_a_label(page, prepared_run):
     )
     assert save(other, "001.png", " CAT").json()["said"] == "Saved: “cat” for 001.png."
     save(page, "000.png", "", "", "cat")
-    assert FILE.read_text() == "id,label,asked\n001.png,cat,chosen\n"
+    assert table() == {"001.png": ("cat", "chosen")}
     assert page.get("state").json()["disputed"] == 0
 
 
@@ -237,15 +237,19 @@ def test_classes_are_renamed_and_merged_and_a_merge_is_taken_back(page):
         assert table() == apart
 
 
-def test_undo_takes_back_only_what_the_tab_has_shown_and_nobody_has_edited(page):
+def test_undo_takes_back_only_what_the_tab_has_shown_also_edits_and_after_a_restart(page, prepared_run):
     answers = [{"id": f"00{i}.png", "label": "cat", "asked": "chosen"} for i in range(3)]
     first = page.post("labels", json=answers).json()["state"]["undo"]
     second = save(page, "005.png", "dog").json()["state"]["undo"]
     assert page.post("undo", params={"number": first["number"]}).status_code == 409
     page.post("undo", params={"number": second["number"]})
     FILE.write_text(FILE.read_text().replace("001.png,cat", "001.png,owl"))
-    assert "changed elsewhere: 1" in page.post("undo", params={"number": first["number"]}).json()["said"]
-    assert table() == {"001.png": ("owl", "chosen")}
+    assert page.post("undo", params={"number": first["number"]}).status_code == 409
+    page = open_page(prepared_run)  # as after a restart
+    for words, labels in (("the edits in labels.csv for 1 image", 3), ("“cat” for 3 images", 0)):
+        step = page.get("state").json()["undo"]
+        assert page.post("undo", params={"number": step["number"]}).json()["said"] == f"Took back: {words}."
+        assert [label for label, _ in table().values()] == ["cat"] * labels
 
 
 def test_an_answer_is_refused_if_its_picture_or_its_class_has_changed(prepared_run):

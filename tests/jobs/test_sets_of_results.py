@@ -99,7 +99,8 @@ def test_the_page_knows_whether_the_results_are_current_whoever_wrote_them(run, 
 def test_the_choices_and_the_colours_reach_next_months_images(run, stopgrad):
     classify()
     page, later = open_page(run), images(NAMES, TRUTH, "later", 1)
-    page.background.work.record.save({}, {}, order=["medium", "fine", "coarse"])
+    with page.background.work.record.top.changing() as said:
+        said.history.class_order = ["medium", "fine", "coarse"]
     page.post("leave_out", json={"without": ["fine"]})
     page.post("sum", json={"name": "all", "classes": ["coarse", "medium"]})
     page.post("conditions", json={"by": "subfolder", "conditions": {"slide0": "a", "slide1": "b"}})

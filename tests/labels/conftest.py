@@ -65,7 +65,7 @@ def read(table):
 
 def write(table, rows, encoding="utf-8", **dialect):
     with open(table, "w", encoding=encoding, newline="") as file:
-        writer = csv.DictWriter(file, list(rows[0]), **dialect)
+        writer = csv.DictWriter(file, list(dict.fromkeys(name for row in rows for name in row)), **dialect)
         writer.writeheader()
         writer.writerows(rows)
     return table

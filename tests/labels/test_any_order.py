@@ -122,7 +122,8 @@ class Labelling(RuleBasedStateMachine):
         self.is_remembered = True
         if old_copy_is_saved:
             self.at(self.table).write_bytes(old)
-            self.record(writing=True).save({}, {})  # as the page does when it notices
+            (record := self.record(writing=True)).catch_up()  # as the page does when it notices
+            record.settle(record.disputed(), use_page=True)  # a copy without revisions is asked about
 
     def corrected(self, number):
         return "2+"
@@ -271,7 +272,7 @@ class CoinFlips(Labelling):
 
 def contents(folder):
     """Return the tables of a project, with their hidden folders."""
-    files = (*folder.rglob("*.csv"), *folder.rglob("*.json"))
+    files = (*folder.rglob("*.csv"), *folder.rglob("*.json"), *folder.rglob("*.db"))
     return {file: file.read_bytes() for file in files}
 
 

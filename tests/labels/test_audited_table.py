@@ -111,7 +111,8 @@ def test_two_commands_at_once_draw_one_audit(prepared, monkeypatch):
 def test_a_copy_that_has_begun_an_audit_of_its_own_keeps_it(finished, monkeypatch):
     shutil.copyfile("labels.csv", "copy.csv")
     with monkeypatch.context() as earlier:  # in which a copy had no audit
-        earlier.setattr("stopgrad.labels.copied_audit.folder_of_audit", lambda *_: None)
+        earlier.setattr("stopgrad.labels.copied_audit.store_of_audit", lambda *_: None)
+        earlier.setattr("stopgrad.data.labels.tracking.table.find_store", lambda *_, **__: None)
         while sg.suggest("run", 20, "copy.csv", labels="copy.csv", accuracy=80).this_table["stage"] != "done":
             fill("copy.csv", kind)
         own = statement(labels="copy.csv")
@@ -119,7 +120,7 @@ def test_a_copy_that_has_begun_an_audit_of_its_own_keeps_it(finished, monkeypatc
 
 
 def test_other_answers_do_not_get_the_audit(finished):
-    rows = read("labels.csv")
+    rows = [{name: row[name] for name in ("id", "label", "asked")} for row in read("labels.csv")]
     drawn = [row for row in rows if row["asked"] == "audit"]
     write("picked.csv", [row for row in rows if row not in drawn[: len(drawn) // 2]])
     write("plain.csv", [{"id": row["id"], "label": row["label"]} for row in rows])

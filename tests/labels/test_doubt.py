@@ -103,13 +103,11 @@ def test_a_class_of_the_subfolders_is_one_in_any_table():
 
 
 @pytest.mark.parametrize("form", ["table", "answers"])
-def test_a_table_keeps_the_classes_that_an_earlier_release_has_read_in_it(data, monkeypatch, form):
+def test_a_table_keeps_the_classes_that_an_earlier_release_has_read_in_it(data, form):
     table, record = given(form, ["doubtful"] * 4), Path(".labels.csv.stopgrad/record.json")
-    with monkeypatch.context() as earlier:
-        earlier.setattr("stopgrad.data.labels.interpreter._take_typed", lambda *_: None)
-        opened(table).read()
-    content = json.loads(record.read_text(encoding="utf-8"))
-    content.pop("earlier_classes", None)
+    labels = {row["id"]: row["label"] for row in read(table) if row["label"]}
+    content = {"format": 1, "origin": {}, "images": {}, "names": {}, "labels": labels, "unclear": []}
+    record.parent.mkdir()
     record.write_text(json.dumps(content), encoding="utf-8")
     for_adapt = load_dataset(DataSettings(name="data", labels=table, workers=0))
     assert set(for_adapt.classes) == {*KINDS, "doubtful"}
@@ -132,8 +130,10 @@ def test_a_run_that_was_made_with_such_a_class_keeps_it(data, prepared, monkeypa
 def test_doubt_that_is_typed_in_the_page_skips_the_image(data):
     record = opened(given("answers", []), writing=True)
     typed = {"20.png": "Unsure", "21.png": "ring?", "22.png": "?", "23.png": "Ring."}
-    saved = record.save({record.row_of[name]: Entry(label, CHOSEN) for name, label in typed.items()}, {})
-    assert list(saved.values()) == [Entry("", SKIPPED)] * 3 + [Entry("ring", CHOSEN)]
+    record.save({record.row_of[name]: Entry(label, CHOSEN) for name, label in typed.items()}, {})
+    assert [record.read().labels.entries()[record.row_of[name]] for name in typed] == [
+        Entry("", SKIPPED)
+    ] * 3 + [Entry("ring", CHOSEN)]
     with pytest.raises(UsageError, match="would read 'not sure' as unsure"):
         record.rename("ring", "not sure")
 

@@ -62,7 +62,7 @@ def test_confirmed_labels_come_back_even_to_a_renamed_image():
         wanted[f"new{name}"] = wanted.pop(name)
     _, record = ImageSource.labelled(Inputs.open("run", "data", "page.csv", "cpu"), writing=True)
     assert len(record.disputed()) == 7
-    record.save(record.disputed(), {})
+    record.settle(record.disputed(), use_page=True)
     assert (labels_of(record), record.disputed()) == (wanted, {})
 
 

@@ -1,18 +1,20 @@
 """An editor saves the table while the page goes on: both keep their rows."""
 
-import json
+import contextlib
 import os
+import shutil
 import time
 from pathlib import Path
+from unittest import mock
 
 import numpy as np
 import pytest
 
 from stopgrad.classifiers.labels import CHOSEN, RANDOM, RESERVED, Entry
-from stopgrad.data.labels.tracking.history import History
+from stopgrad.data.labels.tables.sheet import REVISION
 from stopgrad.data.labels.tracking.table import Table
 from stopgrad.data.sources import DataSettings, load_all
-from stopgrad.errors import UsageError
+from stopgrad.stored.project import ProjectStore
 
 from .conftest import labels_of, opened, read, write
 
@@ -42,13 +44,20 @@ def save(rows, **edits):
 
 
 def now(record):
-    """Return the labels of the images 0 to 9 as one word. A command reads those that the file has."""
-    labels = labels_of(record)
-    saved = {row["id"]: row["label"] for row in read(FILE) if row["label"]}
-    assert labels_of(opened(FILE)) == saved
+    """Return the labels of the images 0 to 9 as one word. A command reads the same, and changes no file."""
+    labels, saved = labels_of(record), FILE.exists() and FILE.read_bytes()
     assert labels_of(opened(FILE, writing=True)) == labels
-    assert labels == saved or record.restored()
+    if saved:
+        assert labels_of(opened(FILE)) == labels
+        assert record.lacking() or sorted(labels.values()) == sorted(
+            filter(None, (row["label"] for row in read(FILE)))
+        )
+        assert FILE.read_bytes() == saved
     return "".join(labels.get(f"{number}.png", ".") for number in range(10))
+
+
+def undo(record):
+    return record.travel(record.steps().done[-1].number, back=True)
 
 
 def test_both_sides_keep_their_rows_without_a_question(page):
@@ -62,38 +71,145 @@ def test_both_sides_keep_their_rows_without_a_question(page):
     assert sorted(row["label"] for row in read(FILE)) == ["", *"bbbcd"]
     save(copy, n2="e", n3=None, n4="")  # the spreadsheet has stayed open
     assert (now(page), page.disputed()) == ("c.e..bbb..", {})
+    save(copy)  # and its edits are taken back
+    assert (now(page), page.disputed()) == ("c.aaabbb..", {})
 
 
 def test_edits_of_the_present_table_all_hold(page):
-    save(read(FILE), n1=None, n4="")
+    save(read(FILE), n1=None, n4=None)  # the last answer too
     assert now(page) == "a.aa......"
     save(read(FILE), n0="b")
     assert now(page) == "b.aa......"
     save(read(FILE), n0="a")
-    assert (now(page), page.restored()) == ("a.aa......", None)
+    assert (now(page), page.lacking()) == ("a.aa......", None)
 
 
 @pytest.mark.parametrize("pages_wins", [True, False])
-def test_only_a_row_that_both_changed_is_disputed(page, pages_wins):
+def test_only_a_cell_that_both_changed_is_disputed(page, pages_wins):
     copy, row = read(FILE), page.row_of["0.png"]
     for number, label in ((5, "b"), (0, "b"), (1, "b")):
         answer(page, number, label)
     save(copy, n0="c", n1="b")
     answer(page, 6, "b")
     assert (now(page), opened(FILE).disputed()) == ("cbaaabb...", {row: Entry("b", CHOSEN)})
-    if pages_wins:
-        page.save(page.disputed(), {row: "c"})
-    else:
-        page.keep_edits([row])
+    known = opened(FILE).read()  # a command has no page to ask in
+    assert (np.flatnonzero(known.contested).tolist(), "disagree about 0.png" in str(known.notes)) == (
+        [row],
+        True,
+    )
+    page.settle([row], pages_wins)
     save(copy, n0="c", n1="b")
     assert (now(page), page.disputed()) == (f"{'cb'[pages_wins]}baaabb...", {})
+
+
+def test_a_row_that_is_typed_under_a_shorter_name_is_disputed_too(page):
+    copy = read(FILE)
+    answer(page, 5, "b")
+    save([*copy, {"id": "./5.png", "label": "c"}])
+    assert (now(page), page.disputed()) == ("aaaaac....", {page.row_of["5.png"]: Entry("b", CHOSEN)})
+    page.settle(page.disputed(), use_page=True)
+    assert (now(page), page.disputed()) == ("aaaaab....", {})
+
+
+def test_a_filtered_table_is_told_and_taken_back(page):
+    save(read(FILE)[:2])
+    assert now(page) == "aa........"
+    assert "an edit has removed 3 labels of the page" in str(opened(FILE).read().notes)
+    os.rename("data/4.png", "data/9.png")
+    assert undo(page := opened(FILE, writing=True)) == "Took back: the edits in labels.csv for 3 images."
+    assert now(page) == "aaaa.....a"
+    assert "removed" not in str(page.read().notes)
+
+
+@pytest.mark.parametrize("lines", range(6))
+def test_a_table_that_is_read_while_it_is_half_written_loses_nothing(page, lines):
+    os.rename("data/4.png", "data/9.png")
+    page, whole = opened(FILE, writing=True), FILE.read_bytes()
+    FILE.write_bytes(b"".join(whole.splitlines(keepends=True)[:lines]))
+    page.read()
+    FILE.write_bytes(whole)
+    assert (now(page), page.disputed()) == ("aaaa.....a", {})
+
+
+@pytest.mark.parametrize("how", ["deleted", "filled down", "of a copy of the project"])
+def test_a_table_without_a_known_revision_holds_and_the_pages_answers_are_asked_about(page, how):
+    copy = read(FILE)
+    if how == "deleted":
+        copy = [{name: cell for name, cell in row.items() if name != REVISION} for row in copy]
+    elif how == "filled down":
+        copy = [row | {REVISION: row[REVISION].replace("r", "r1", 1)} for row in copy]
+    else:
+        shutil.copytree(Path.cwd(), other := Path.cwd().with_name(f"{Path.cwd().name}-copy"))
+        with contextlib.chdir(other):
+            answer(opened(FILE, writing=True), 0, "c")
+            copy = read(FILE)
+    answer(page, 5, "b")
+    save(copy, n0="c")
+    assert (now(page), sorted(page.ids[row] for row in page.disputed())) == ("caaaa.....", ["0.png", "5.png"])
+    page.settle([page.row_of["5.png"]], use_page=True)
+    assert now(page) == "caaaab...."
+
+
+def test_rows_of_two_copies_are_each_merged_by_their_own_revision(page):
+    old = read(FILE)
+    for number in (0, 1, 5, 6):
+        answer(page, number, "b")
+    new = read(FILE)
+    save([old[0], new[1] | {"label": "a"}, *old[2:], new[5], new[5] | {"id": "7.png"}])
+    assert (now(page), page.disputed()) == ("baaaabbb..", {})
+
+
+def test_a_table_under_a_new_name_goes_on_with_its_history_and_has_its_own_labels(page):
+    answer(page, 5, "b")
+    page.choose(sums={"both": ["a", "b"]})
+    shutil.copy(FILE, "v2.csv")
+    answer(page, 6, "b")
+    os.rename("data/5.png", "data/9.png")
+    record = opened("v2.csv", writing=True)
+    assert sorted(labels_of(record)) == [f"{number}.png" for number in (0, 1, 2, 3, 4, 9)]
+    assert (record.choices().sums, "audit" in str(record.read().notes)) == ({"both": ["a", "b"]}, False)
+    answer(page, 0, "b")
+    page.choose(sums={})
+    write(
+        "v2.csv", [row | {"label": "c"} if row["id"] == "1.png" else row for row in read(FILE)]
+    )  # once more
+    for _ in range(2):
+        record = opened("v2.csv")
+        assert [labels_of(record)[f"{number}.png"] for number in (0, 1, 6)] == list("bcb")
+        assert (record.disputed(), record.choices().sums, "audit" in str(record.read().notes)) == (
+            {},
+            {},
+            False,
+        )
+    Path("sent").mkdir()
+    record = opened(shutil.copy(FILE, "sent"))
+    assert (len(labels_of(record)), "but not the audit" in str(record.read().notes)) == (6, True)
+
+
+@pytest.mark.parametrize("is_first", [True, False])
+def test_answers_are_saved_while_a_spreadsheet_locks_the_table(is_first, monkeypatch):
+    FILE.write_text("id,label\n0.png,a\n1.png,a\n")
+    page = opened(FILE, writing=True)
+    if not is_first:
+        answer(page, 0, "a")
+    copy = read(FILE)
+    with monkeypatch.context() as patch:
+        patch.setattr(
+            "stopgrad.data.labels.tracking.table.write_text", mock.Mock(side_effect=PermissionError(13, "No"))
+        )
+        answer(page, 5, "b")
+        page.catch_up()
+        assert (now(page), page.lacking(), "spreadsheet" in page.top.failure) == ("aa...b....", 1, True)
+    save(copy, n1="c")
+    page.catch_up()
+    assert (now(page), page.lacking(), page.disputed()) == ("ac...b....", None, {})
 
 
 def test_a_deleted_column_asked_comes_back(page):
     drawn = int(np.flatnonzero((page.read().lots < RESERVED) & page.read().labels.open)[0])
     page.save({drawn: Entry("b", RANDOM)}, {})
     before = page.read().labels.entries() | {page.row_of["0.png"]: Entry("c", CHOSEN)}
-    save([{"id": row["id"], "label": row["label"]} for row in read(FILE)], n0="c")
+    save([{name: cell for name, cell in row.items() if name != "asked"} for row in read(FILE)], n0="c")
     assert opened(FILE).read().labels.entries() == page.read().labels.entries() == before
 
 
@@ -115,6 +231,8 @@ def test_a_copy_from_before_the_pages_first_answer():
     for number in (2, 3, 4):
         answer(page, number, "b")
     save([*copy, {"id": "4.png", "label": "b"}], n1="c")
+    assert (now(page), len(page.disputed())) == ("ac..b.....", 2)
+    page.settle(page.disputed(), use_page=True)
     assert (now(page), page.disputed()) == ("acbbb.....", {})
 
 
@@ -122,15 +240,8 @@ def test_a_deleted_table_is_asked_about(page):
     FILE.unlink()
     answer(page, 5, "b")
     assert (now(page), len(page.disputed())) == (".....b....", 5)
-    page.save(page.disputed(), {})
+    page.settle(page.disputed(), use_page=True)
     assert (now(page), page.disputed()) == ("aaaaab....", {})
-
-
-def test_a_question_of_the_last_release_stays_open(page):
-    file = Path(".labels.csv.stopgrad/confirmed.json")
-    file.write_text(json.dumps({"format": 1, "labels": json.loads(file.read_text())["labels"]}))
-    save(read(FILE), n1=None)
-    assert opened(FILE).disputed() == opened(FILE).disputed() == {page.row_of["1.png"]: Entry("a", CHOSEN)}
 
 
 def test_classes_that_are_renamed_in_the_table_keep_their_keys(page):
@@ -149,7 +260,7 @@ def test_added_answers_are_not_parsed_again_but_mean_the_same(columns, monkeypat
     for rows in random.permutation(len(record.ids))[:12].reshape(4, 3).tolist():
         record.save(dict(zip(rows, entries, strict=True)), {})
         own, fresh = record.top.read(), opened(FILE, writing=True).top.read()
-        for part in ("lines", "table", "notes", "placed", "history", "restored", "disputed"):
+        for part in ("lines", "table", "notes", "placed", "history", "merged", "beside"):
             assert getattr(own, part) == getattr(fresh, part), part
     assert parsed.count(record.top) == 1  # after the classes were new
 
@@ -164,7 +275,7 @@ def test_a_class_that_one_side_renames_while_the_other_adds_to_it_is_asked_about
         answer(page, 5, "a")
         save([row | {"label": "b"} for row in copy])
     assert now(page) == "bbbbba...."
-    page.save({}, {})
+    page.catch_up()
     assert page.split() == opened(FILE).split() == [("a", "b")]
     assert "'a' was renamed to 'b'" in str(opened(FILE).read().notes)
     page.keep_apart("a")
@@ -182,31 +293,20 @@ def test_neither_a_correction_nor_an_older_copy_splits_a_class(page):
     assert (now(page), page.split()) == ("daaaaab...", [])
 
 
-def test_asking_for_more_images_does_not_put_answers_back_into_an_older_copy(page):
-    copy = read(FILE)
-    answer(page, 5, "b")
-    save(copy)
-    saved = FILE.read_bytes()
-    with pytest.raises(UsageError, match="keep or drop them"):
-        opened(FILE).ask({page.row_of["7.png"]: CHOSEN})
-    assert FILE.read_bytes() == saved
-
-
-def test_commands_use_an_older_copy_as_it_is_and_its_classes_stay_left_out(page):
+def test_all_commands_use_the_answers_that_an_older_copy_lacks(page):
     for number, label in ((5, "b"), (6, "glass"), (7, "glass")):
         answer(page, number, label)
     page.choose(without=["glass"])
-    copy, then = read(FILE), labels_of(page)
+    copy = read(FILE)
     page.rename("glass", "empty")
-    page.rename("b", "a")
     answer(page, 8, "c")
     save(copy)
-    assert labels_of(record := opened(FILE)) == then
-    assert record.choices().without == ["glass"]
-    assert labels_of(opened(FILE, writing=True).continued_in(Path("next.csv"))) == then
+    assert (now(page), opened(FILE).choices().without) == ("aaaaabemptyemptyc.", ["empty"])
     found = load_all(DataSettings(name="data", labels=str(FILE), workers=0)).found  # as adapt reads it
-    assert np.bincount(found.label[found.label >= 0]).tolist() == [5, 1, 2]
-    assert now(page) == "aaaaaaemptyemptyc."  # the page can still bring its answers back
+    assert np.bincount(found.label[found.label >= 0]).tolist() == [5, 1, 1, 2]
+    assert labels_of(opened(FILE, writing=True).continued_in(Path("next.csv"))) == labels_of(page)
+    opened(FILE, writing=True).ask({page.row_of["9.png"]: CHOSEN})
+    assert (now(page), page.lacking(), len(read(FILE))) == ("aaaaabemptyemptyc.", None, 10)
 
 
 def test_a_command_does_not_use_the_half_of_a_table_that_an_editor_has_saved_so_far(monkeypatch):
@@ -224,16 +324,13 @@ def test_a_command_does_not_use_the_half_of_a_table_that_an_editor_has_saved_so_
     assert len(record.top.read().lines) == 3
 
 
-@pytest.mark.parametrize("moment", [(Table, "write"), (History, "save"), (os, "fsync")])
+@pytest.mark.parametrize("moment", [(Table, "put"), (ProjectStore, "commit"), (os, "fsync")])
 def test_the_page_does_not_replace_what_an_editor_saves_at_the_same_time(page, moment, monkeypatch):
     copy, real = read(FILE), getattr(*moment)
     with monkeypatch.context() as patch:
         patch.setattr(*moment, lambda *given, **named: save(copy, n2="d") or real(*given, **named))
-        with pytest.raises(UsageError, match="Not saved: another program has just saved"):
-            answer(page, 5, "b")
-    assert now(page) == "aadaa....."
-    answer(page, 5, "b")
-    assert now(page) == now(opened(FILE)) == "aadaab...."
+        answer(page, 5, "b")
+    assert now(page) == "aadaab...."
 
 
 def test_the_page_waits_for_an_editor_that_has_emptied_the_file_to_write_it(monkeypatch):

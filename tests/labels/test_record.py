@@ -13,6 +13,7 @@ from PIL import Image
 
 from stopgrad._utils import files
 from stopgrad.classifiers.labels import CHOSEN, RANDOM, RESERVED, Entry
+from stopgrad.data.labels.tables.sheet import REVISION
 from stopgrad.data.labels.tracking.content import Contents
 from stopgrad.data.labels.tracking.table import Conflict
 from stopgrad.errors import UsageError
@@ -49,7 +50,7 @@ def test_suggest_erases_answers_no_more(typed, classes):
     fill("todo.csv", lambda i: typed.split()[i % 3])
     before = read("todo.csv")
     ask(range(9, 12))
-    assert read("todo.csv")[:9] == before
+    assert [row | {REVISION: ""} for row in read("todo.csv")[:9]] == [row | {REVISION: ""} for row in before]
     labels = opened("todo.csv").read().labels
     assert (labels.classes, labels.open.sum()) == (tuple(classes.split()), 15)
 
@@ -91,7 +92,7 @@ def test_a_new_file_gets_the_earlier_labels_with_their_groups():
     ask([10], "next.csv")
     assert labels_of(opened()) == labels_of(opened("labels.csv"))
     assert group_sizes(opened()) == [4] * 6
-    assert [tuple(row.values()) for row in read("next.csv")[-2:]] == [
+    assert [tuple(row.values())[:-1] for row in read("next.csv")[-2:]] == [
         ("9.png", "heads", "chosen", "2"), ("10.png", "", "chosen", "2"),
     ]  # fmt: skip
 
@@ -210,7 +211,7 @@ def test_correcting_renaming_and_merging_keep_how_labels_were_asked():
     answer(record, name, "cat", before="dog")
     with pytest.raises(Conflict):
         answer(record, "0.png", "fox")
-    assert (len(record.rename("cat", "Cat")), len(record.rename("dog", "CAT"))) == (2, 1)
+    assert (record.rename("cat", "Cat"), record.rename("dog", "CAT")) == ("Cat", "Cat")
     assert sorted(opened("labels.csv").read().labels.entries().values()) == [("Cat", "")] * 2 + [
         ("Cat", RANDOM)
     ]
@@ -258,7 +259,7 @@ def test_a_kill_between_any_two_writes_loses_nothing(tmp_path, monkeypatch):
         swap("0.png", "1.png")
         found.append(labels_of(record := opened("l.csv")))
         assert record.disputed() == {}
-    assert found == [{"1.png": "cat"}] * 2 + [{"1.png": "cat", "0.png": "dog"}] * 2
+    assert found == [{"1.png": "cat", "0.png": "dog"}] * 2  # the store is written first
 
 
 @pytest.mark.parametrize(

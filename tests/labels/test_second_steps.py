@@ -70,7 +70,7 @@ def test_folder_grows(run, study, asked):
 
 
 def test_random_sample_lost_neither_in_a_workbook_nor_in_refit(run, asked):
-    workbook("todo.xlsx", todo=[["id", "label", "asked"], *(row.values() for row in read("todo.csv"))])
+    workbook("todo.xlsx", todo=[list(read("todo.csv")[0]), *(row.values() for row in read("todo.csv"))])
     assert sg.classify(run, "c.csv", labels="todo.xlsx")["accuracy"]["images"] == 20
     assert sg.refit(run, "todo.csv", "better")["adapted"]["refit"]["labels"] == 20
     Path("todo.csv").unlink()

@@ -39,6 +39,8 @@ BALANCE, PLENTY = 1 / 3, 30
 large classes win wherever the evidence is weak."""
 ENOUGH = 200
 """Number of labels unseen by the encoder that calibrate well enough without the others."""
+NEAR = 600
+"""Number of labels that a `correction` takes into account, beside those that have changed."""
 
 
 class Stretched(NamedTuple):
@@ -114,6 +116,25 @@ def _judge(space: Space, labels: Labels, unseen: Mask | None, groups: Tensor | N
 def solve_classes(space: Space, labels: Labels, rows: Tensor) -> Solution:
     """Fit a score for each class to the labels of ``rows``."""
     return _Task.of(space, labels, rows).solved()
+
+
+def correction(held: HeldOut, before: Labels, after: Labels) -> Solution:
+    """Return what a few changed labels add to the scores of a fit, without fitting all labels again.
+
+    The solution is linear in its targets. So the change is the solution for what the changed labels add,
+    with 0 for all others. Only the `NEAR` ones among these matter much.
+    """
+    space, changed = held.space, torch.from_numpy(np.flatnonzero(before.index != after.index))
+    old, new = torch.zeros(2, len(after.index), len(after.classes))
+    old[changed], old[held.rows] = held.solution.scores(space, changed), _targets(before, held.rows).float()
+    new[held.rows] = held.solution.left_out  # with this target, a label that was removed has no effect
+    rows = in_turns(after.index)
+    new[rows] = _targets(after, rows).float()
+    others = held.rows[~torch.isin(held.rows, changed)]
+    near = others[space.kernel(changed, others).amax(0).argsort(descending=True)[:NEAR]]
+    targets = torch.cat([new[changed] - old[changed], torch.zeros(len(near), len(after.classes))])
+    ridge = ridge_for(len(rows), len(after.classes), space.locality)
+    return solve(space, torch.cat([changed, near]), targets, ridge)
 
 
 class _Task(NamedTuple):

@@ -13,6 +13,7 @@ from stopgrad.cli.options import (
     Folder,
     Measurements,
     Objects,
+    Question,
     Run,
     Surroundings,
     Tile,
@@ -57,6 +58,7 @@ def classify(
     objects: Objects = None,
     surroundings: Surroundings = None,
     measurements: Measurements = None,
+    question: Question = None,
     quiet: Quiet = False,
     counts: Annotated[
         Path | None,
@@ -113,7 +115,7 @@ def classify(
             run, out, images, labels=first, classifier=classifier, onnx=onnx, counts=counts, device=device,
             exact=exact, batch=batch, align=align, without=[] if all_classes else without or None,
             report=report, folders=folders, link=link, sums=members or None, second=second,
-            surroundings=surroundings, measurements=measurements,
+            surroundings=surroundings, measurements=measurements, question=question,
         )  # fmt: skip
     show(
         result,

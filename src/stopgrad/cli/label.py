@@ -14,6 +14,7 @@ from stopgrad.cli.options import (
     Folder,
     Measurements,
     Objects,
+    Question,
     Surroundings,
     Tile,
     Without,
@@ -102,6 +103,13 @@ def label(
         str | None, typer.Option(help="With --directed: what a sample is, as in the column `by` of --counts.")
     ] = None,
     without: Without = None,
+    question: Question = None,
+    person: Annotated[
+        str | None,
+        typer.Option(
+            metavar="NAME", help="Name under which the page saves answers. Default: your account's."
+        ),
+    ] = None,
 ) -> None:
     """Label a few well-chosen images in the browser.
 
@@ -112,12 +120,13 @@ def label(
     images = with_sets(data, sets, tile, objects)
     shared: dict[str, Any] = {"labels": labels, "device": device, "time": time, "weights": weights}
     shared |= {"classifier": classifier, "accuracy": accuracy, "find": find or ()}
-    shared |= {"surroundings": surroundings, "measurements": measurements}
+    shared |= {"surroundings": surroundings, "measurements": measurements, "question": question}
     names_table = out is not None and out.suffix.lower() == ".csv"
     if suggest is None and not names_table and not (random or directed or by or without):
         with at_work(quiet):  # it also spares the page long pauses for garbage collection
             from stopgrad.explorer.serve import label as serve
 
+        shared["person"] = person
         serve(run, images, out=out, port=port, browser=browser, as_json=as_json, quiet=quiet, **shared)
         return
     if suggest is None or out is None:
@@ -130,11 +139,14 @@ def label(
     drawn = len(result["audit"] + result["random"] + result["directed"])
     lines = [
         f"{len(result['chosen'])} chosen and {drawn} random {result['noun']}s in {result['out']}",
-        "Fill in its column 'label', and give it to stopgrad classify with --labels.",
+        f"Fill in its column '{question or 'label'}', and give it to stopgrad classify with --labels.",
     ]
     if figures := result["this_table"]:
         asked = f"{len(result['chosen'])} likely errors and {drawn} random {result['noun']}s"
-        lines = [f"{asked} in {result['out']}", "Fill in its column 'label', and repeat this command."]
+        lines = [
+            f"{asked} in {result['out']}",
+            f"Fill in its column '{question or 'label'}', and repeat this command.",
+        ]
         if figures["stage"] == "done":
             lines = ["Nothing is left to check. stopgrad classify writes the table."]
         lines.append(f"this table: {about_table(figures, result['noun'])}")

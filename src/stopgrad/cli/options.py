@@ -52,6 +52,12 @@ Measurements = Annotated[
         metavar="TABLE", help="Your own measurements of the objects, by file and object. A run keeps it."
     ),
 ]
+Question = Annotated[
+    str | None,
+    typer.Option(
+        metavar="NAME", help="Column of the table of labels, if you ask several things of each image."
+    ),
+]
 Batch = Annotated[
     str | None,
     typer.Option(

@@ -121,6 +121,7 @@ def label(
     objects: str | Path | None = None,
     find: "str | Sequence[str]" = (),
     surroundings: str | bool | None = None, measurements: str | Path | None = None,
+    person: str | None = None, question: str | None = None,
 ) -> LabelServer | None:  # fmt: skip
     """Serve the page for labelling on this machine. Most images are embedded while you label.
 
@@ -147,6 +148,8 @@ def label(
             images than the run's, the default is the run's.
         accuracy: such as 99, the percent of the table that the view "Check" is to show to be right.
         find: a class, or several that count together. ``accuracy`` is then the percent of them to find.
+        person: the name under which the answers are saved; by default that of your account.
+        question: the column to label, which is added unless the table has it; by default ``label``.
 
     Examples:
         >>> page = sg.label("runs/first", labels="labels.csv", block=False)  # doctest: +SKIP
@@ -175,6 +178,8 @@ def label(
                     model=model,
                     classifier=classifier,
                     wishes=(surroundings, measurements),
+                    person=person,
+                    question=question,
                 )
             if audit is not None:
                 page.work.checker.aim_at(audit.accuracy, audit.find)

@@ -18,7 +18,6 @@ from stopgrad.classifiers.earlier import MOST, are_among, examples_in
 from stopgrad.classifiers.ridge import in_turns
 from stopgrad.classifiers.space import Space
 from stopgrad.data.files.storage import Place
-from stopgrad.data.labels.tracking.history import folder_beside
 from stopgrad.data.settings import NONE
 from stopgrad.embedding.on_demand import FolderVectors
 from stopgrad.errors import UsageError
@@ -29,6 +28,7 @@ from stopgrad.jobs.model_files import FILE, SavedModel, encoder_digest
 from stopgrad.jobs.model_metadata import ModelMetadata, table_digest
 from stopgrad.labels.places import Places
 from stopgrad.labels.record import Record
+from stopgrad.stored.project import folder_beside
 
 
 def begin(
@@ -38,10 +38,10 @@ def begin(
 
     That is the user's ``classifier``, or else what was decided when it began, or else what the run knows.
     """
-    copies = _copies(source, [*before, *record.tables])
+    copies = _copies(source, record, [*before, *record.tables])
     if classifier is None and source.own and not copies:
         return
-    copy = folder_beside(record.path) / _name(source)
+    copy = folder_beside(record.path) / _name(source, record)
     kept = [file for file in copies if file.name == copy.name]
     if str(classifier) == NONE:
         _write(copy, None)
@@ -60,7 +60,7 @@ def begin(
 
 def resume(source: ImageSource, record: Record, classifier: str | Path | None) -> Path | None:
     """Let labels add to the user's ``classifier``, or else to that with which they began. Return its file."""
-    known, copies = record.read(), _copies(source, record.tables)
+    known, copies = record.read(), _copies(source, record, record.tables)
     if not known.labels.classes or str(classifier) == NONE:
         return None
     used = None
@@ -69,7 +69,7 @@ def resume(source: ImageSource, record: Record, classifier: str | Path | None) -
             raise UsageError("--classifier: only classes can add to it, and these labels are measurements")
         _use(used := _checked(Path(classifier), source), source, record, whatever_classes=True)
     elif began_with_one(source, record):
-        name = _name(source)
+        name = _name(source, record)
         if kept := [file for file in copies if file.name == name]:
             _use(used := kept[-1], source, record)
         else:
@@ -80,9 +80,15 @@ def resume(source: ImageSource, record: Record, classifier: str | Path | None) -
     return None if record.read().labels.earlier is None else used
 
 
+def classifier_of(source: ImageSource, record: Record) -> Path:
+    """Return the file of the run's classifier for a record's question."""
+    file = source.loaded.folder.path / FILE
+    return file.with_stem(f"{file.stem}-{record.question}") if record.question else file
+
+
 def began_with_one(source: ImageSource, record: Record) -> bool:
     """Whether the record's table began with a classifier, of whichever encoder."""
-    return any(file.stat().st_size for file in _copies(source, record.tables))
+    return any(file.stat().st_size for file in _copies(source, record, record.tables))
 
 
 def refuse(classifier: str | Path | None) -> None:
@@ -91,18 +97,19 @@ def refuse(classifier: str | Path | None) -> None:
         raise UsageError("--classifier needs the run that it was made for: stopgrad label RUN --data FOLDER")
 
 
-def _prefix(source: ImageSource) -> str:
+def _prefix(source: ImageSource, record: Record) -> str:
     """One table may serve the run's images too, which must not add to a copy of their own old labels."""
-    return "own-earlier" if source.own else "earlier"
+    prefix = "own-earlier" if source.own else "earlier"
+    return f"{prefix}_{record.question}" if record.question else prefix
 
 
-def _name(source: ImageSource) -> str:
-    return f"{_prefix(source)}-{encoder_digest(source.loaded)[:8]}.safetensors"
+def _name(source: ImageSource, record: Record) -> str:
+    return f"{_prefix(source, record)}-{encoder_digest(source.loaded)[:8]}.safetensors"
 
 
-def _copies(source: ImageSource, tables: Sequence[Place]) -> list[Path]:
+def _copies(source: ImageSource, record: Record, tables: Sequence[Place]) -> list[Path]:
     folders = [folder_beside(table) for table in tables if isinstance(table, Path) and table.is_file()]
-    return [file for folder in folders for file in folder.glob(f"{_prefix(source)}-*.safetensors")]
+    return [file for folder in folders for file in folder.glob(f"{_prefix(source, record)}-*.safetensors")]
 
 
 def _read(file: Path, source: ImageSource) -> SavedModel | None:
@@ -149,9 +156,9 @@ def _check_reading(metadata: ModelMetadata, source: ImageSource) -> None:
 def _copy_from_run(source: ImageSource, record: Record, copy: Path) -> None:
     """Copy the run's classifier. If its labels have changed, or were never classified, they are fitted."""
     run = source.loaded.folder.path
-    file, table = run / FILE, Places(run, suffix="").last
+    file, table = classifier_of(source, record), Places(run, suffix="").last
     try:
-        if not _is_current(file, source) and _fitted_at_home(source, copy):
+        if not record.question and not _is_current(file, source) and _fitted_at_home(source, copy):
             return
     except UsageError as error:  # its images may be gone
         if table is not None:

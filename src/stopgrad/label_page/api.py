@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from itertools import islice
 from threading import Lock
 from typing import Annotated, Any, Literal
+from urllib.parse import unquote
 
 import numpy as np
 import torch
@@ -45,12 +46,15 @@ from stopgrad.label_page.background import PAUSE, Background
 from stopgrad.label_page.browsing import Browsing
 from stopgrad.label_page.fields import Fields
 from stopgrad.label_page.replies import GRID, described, reading, row_named
-from stopgrad.labels.answers import means_unsure
+from stopgrad.labels.answers import login_name, means_unsure
 from stopgrad.report.colours import colour_at
 from stopgrad.report.conclusions import noun_of
 
 RESULTS = {"out": "text/csv", "shares_table": "text/csv", "report": "text/html"}
 """The files that can be downloaded, with their types."""
+OpenedFor = Annotated[str, Header(alias="x-table")]
+Person = Annotated[str, Header(alias="x-person", max_length=1000)]
+"""The name that a browser has been given, in the encoding of addresses."""
 
 
 class Change(BaseModel):
@@ -64,6 +68,7 @@ class Change(BaseModel):
     is_typed: bool = True
     refuses: str = ""
     is_ruled_out: bool = False
+    settles: bool = False
 
 
 class Goal(BaseModel):
@@ -100,7 +105,7 @@ class Conditions(BaseModel):
 
 
 class Wanted(BaseModel):
-    """A class."""
+    """A class, or a question."""
 
     name: str
 
@@ -134,15 +139,15 @@ class LabelPage:
     All routes describe an image in the same way: by its ``id``, the ``stamp`` of its file, and its ``label``.
     """
 
-    def __init__(self, work: Labelling) -> None:
+    def __init__(self, work: Labelling, person: str | None = None) -> None:
+        self._person = " ".join((person or "").split()) or login_name()
         self.background, self.editor, self._slow = Background(work, CLASSES.absolute()), Editor(), Lock()
-        self.browsing = Browsing(lambda: self.work, self.editor)
+        self.browsing = Browsing(lambda: self.work)
         self.fields = Fields(lambda: self.work, self.browsing.overview_of)
         self._groups: tuple[object, list[dict[str, Any]]] | None = None
         self._threads = torch.get_num_threads()
         data = work.record.settings
-        where = f"{folder_of(data) or data.name}\0{work.record.path.resolve()}"
-        self._table = hashlib.sha256(os.fsencode(where)).hexdigest()
+        self._where = f"{folder_of(data) or data.name}\0{work.record.path.resolve()}"
 
     @property
     def work(self) -> Labelling:
@@ -155,10 +160,18 @@ class LabelPage:
         browsing = self.browsing
         for always in (self.state, self.progress):
             router.add_api_route(f"/{always.__name__}", always)
-        showing = (self.next, self.recent, self.questions, self.image, self.duplicates, *browsing.getting)
+        showing = (
+            self.next,
+            self.recent,
+            self.disputed,
+            self.disagreements,
+            self.image,
+            self.duplicates,
+            *browsing.getting,
+        )
         for route in (self.summary, self.result, self.is_unsure, *showing, *self.fields.getting):
             router.add_api_route(f"/{route.__name__}", route, dependencies=[in_place])
-        editing = (self.labels, self.rename, self.undo, self.redo, self.settle, self.restored, self.split)
+        editing = (self.labels, self.rename, self.undo, self.redo, self.settle, self.split, self.ask)
         working = (self.improve, self.cancel, self.classify, self.retry, self.set_aside, self.keep_one)
         checking = (
             self.goal,
@@ -176,12 +189,13 @@ class LabelPage:
             router.add_api_route(f"/{posted.__name__}", posted, methods=["POST"], dependencies=checks)
         return router
 
-    def state(self) -> dict[str, Any]:
+    def state(self, person: Person = "") -> dict[str, Any]:
         """Return what all views share. It is quick. With a ``fault``, it says nothing about the labels."""
         work = self.work
         about = {
             **self.background.state(),
-            "table": self._table,
+            "table": self._table(work),
+            "person": self._who(person),
             "listing": work.watch.listing,
             "file": str(work.record.path),
             "complete": work.is_complete,
@@ -192,7 +206,7 @@ class LabelPage:
         }
         try:
             work.watch.check()
-            edited, labels = self.editor.state(work), work.record.read().labels
+            edited, labels = self.editor.state(work, self._who(person)), work.record.read().labels
             counts = np.bincount(labels.index[labels.known], minlength=len(labels.classes)).tolist()
             return {
                 **about,
@@ -203,6 +217,8 @@ class LabelPage:
                 "check": work.checker.figures(),
                 "outdated": self.background.is_outdated(),
                 "out": self.background.next_out.name,
+                "questions": work.record.questions,
+                "question": next(filter(work.record.is_about, work.record.questions), ""),
                 "fault": None,
             }
         except UsageError as error:
@@ -217,7 +233,7 @@ class LabelPage:
         return {
             **figures,
             "run": str(work.inputs.run),
-            "table": self._table,
+            "table": self._table(work),
             "images": len(work.record.ids) - len(work.pool.unreadable),
             "skipped": work.skipped(),
             "improvement": (steps := improvement_of(work)) and steps.says,
@@ -230,10 +246,10 @@ class LabelPage:
         """Return what is computed in the background, why it has failed, and the result of `classify`."""
         return self.background.state()
 
-    def classify(self, folders: bool = False) -> dict[str, Any]:
+    def classify(self, folders: bool = False, person: Person = "") -> dict[str, Any]:
         """Write the table, the shares and the report in the background, and perhaps class ``folders``."""
         self.background.classify(folders)
-        return self._reply()
+        return self._reply(person)
 
     def result(self, name: Literal["out", "shares_table", "report"]) -> Response:
         """Return one of the files that were written last, as a download."""
@@ -241,81 +257,87 @@ class LabelPage:
             raise HTTPException(404, "There is no such file. Write the results first.")
         return FileResponse(file, media_type=RESULTS[name], filename=os.path.basename(file))
 
-    def improve(self) -> dict[str, Any]:
+    def improve(self, person: Person = "") -> dict[str, Any]:
         """Improve the encoder in the background, as the summary's ``improvement`` says, and then use it."""
         self.background.improve()
-        return self._reply()
+        return self._reply(person)
 
-    def cancel(self) -> dict[str, Any]:
+    def cancel(self, person: Person = "") -> dict[str, Any]:
         """Stop improving the encoder."""
         self.background.cancel()
-        return self._reply()
+        return self._reply(person)
 
-    def retry(self) -> dict[str, Any]:
+    def retry(self, person: Person = "") -> dict[str, Any]:
         """Repeat what has failed in the background."""
         self.background.retry()
-        return self._reply()
+        return self._reply(person)
 
     def images(self, ids: list[str]) -> list[dict[str, Any]]:
         """Return these images as they are now, without those that are gone."""
         return _named(self.work, ids)
 
-    def recent(self) -> list[dict[str, Any]]:
-        """Return the images that were answered last."""
-        return _named(self.work, self.editor.recent(GRID))
+    def recent(self, person: Person = "") -> list[dict[str, Any]]:
+        """Return the images that the person has answered last."""
+        work = self.work
+        return described(work, {row: {} for row in work.record.recent(GRID, self._who(person))})
 
-    def next(self, only_random: bool = False, skipped: bool = False) -> list[dict[str, Any]]:
+    def next(
+        self, only_random: bool = False, skipped: bool = False, person: Person = ""
+    ) -> list[dict[str, Any]]:
         """Return a few images to label, or those that were ``skipped``. Random ones have no suggestion."""
         work = self.work
-        with self._one_thread():
-            found = offers.skipped_images(work) if skipped else offers.next_images(work, only_random)
+        with self._one_thread(), work.record.offering(self._who(person)) as (taken, shown):
+            found = offers.skipped_images(work) if skipped else offers.next_images(work, only_random, taken)
+            found = [offer for offer in found if offer.row not in taken]
+            shown += [offer.row for offer in found[: 1 if skipped else None]]
         again = {row: {"is_again": True} for row in work.record.to_ask_again()}
         about = {row: {"asked": asked, "suggestion": name} | again.get(row, {}) for row, asked, name in found}
         return described(work, about)
 
-    def grid(self, wanted: Wanted) -> list[dict[str, Any]]:
+    def grid(self, wanted: Wanted, person: Person = "") -> list[dict[str, Any]]:
         """Return images that seem to be of one class. Nothing is saved."""
         work = self.work
-        row_of = work.record.row_of
-        refused = [row_of[name] for name in self.editor.refused(work, wanted.name) if name in row_of]
-        with self._one_thread():
-            rows = offers.likely_members(work, wanted.name, refused, GRID)
-        return described(work, {row: {} for row in rows.tolist()})
+        refused = work.record.passed_over(wanted.name)
+        with self._one_thread(), work.record.offering(self._who(person)) as (taken, shown):
+            shown += offers.likely_members(work, wanted.name, [*refused, *taken], GRID).tolist()
+        return described(work, {row: {} for row in shown})
 
-    def goal(self, goal: Goal) -> dict[str, Any]:
+    def goal(self, goal: Goal, person: Person = "") -> dict[str, Any]:
         """Name the accuracy that the table of classes is to have. It is kept with the labels."""
         self.work.checker.aim_at(goal.accuracy, goal.find)
-        return self._reply()
+        return self._reply(person)
 
     def cost(self, goal: Goal) -> dict[str, Any] | None:
         """Return `Checker.cost` for a goal. Nothing is saved."""
         with self._one_thread():
             return self.work.checker.cost(goal.accuracy, goal.find or ())
 
-    def check(self) -> dict[str, Any]:
+    def check(self, person: Person = "") -> dict[str, Any]:
         """Return the ``stage``, and its ``images``: likely errors among the class ``name``, or an audit's."""
         work = self.work
-        stage, rows, name = work.checker.next_round(GRID)
+        with work.record.offering(self._who(person)) as (taken, shown):
+            stage, rows, name = work.checker.next_round(GRID, taken)
+            shown += rows[: None if name else 1]  # the draws of an audit are answered in their order
         asked = AUDITED if name is None else CONFIRMED
         images = described(work, {row: {"asked": asked} for row in rows})
         return {"stage": stage, "name": name, "images": images}
 
-    def leave_out(self, wanted: LeftOut) -> dict[str, Any]:
+    def leave_out(self, wanted: LeftOut, person: Person = "") -> dict[str, Any]:
         """Leave classes out of the shares, also in the report. The choice is kept with the labels."""
         record = self.work.record
         counted_classes(record.read().labels.classes, wanted.without)
-        record.choose(without=wanted.without)
-        return self._reply()
+        record.choose(self._who(person), without=wanted.without)
+        return self._reply(person)
 
-    def sum(self, wanted: Sum) -> dict[str, Any]:
+    def sum(self, wanted: Sum, person: Person = "") -> dict[str, Any]:
         """Count some classes together, also in the report. The sum is kept with the labels."""
-        choosing.set_sum(self.work.record, wanted.name, wanted.classes)
-        return self._reply()
+        choosing.set_sum(self.work.record, wanted.name, wanted.classes, self._who(person))
+        return self._reply(person)
 
-    def conditions(self, wanted: Conditions) -> dict[str, Any]:
+    def conditions(self, wanted: Conditions, person: Person = "") -> dict[str, Any]:
         """Name the conditions that the report compares. They are kept with the labels."""
-        choosing.set_conditions(self.work.record, wanted.by, wanted.conditions)
-        return self._reply()
+        choosing.set_conditions(self.work.record, wanted.by, wanted.conditions, self._who(person))
+        return self._reply(person)
 
     def is_unsure(self, name: str) -> bool:
         """Return whether a name that is typed would be saved as "unsure"."""
@@ -341,10 +363,12 @@ class LabelPage:
         shown["found"] = list((work.checker.found() or {}).items())
         return {**about, "by": last.by, **shown, "counted": last.counted, "is_current": is_current}
 
-    def directed(self, wanted: Samples) -> list[dict[str, Any]]:
+    def directed(self, wanted: Samples, person: Person = "") -> list[dict[str, Any]]:
         """Return a few random images of the samples with the widest intervals."""
         work = self.work
-        found = work.sampler.offers(_question(work, wanted)[0])
+        with work.record.offering(self._who(person)) as (taken, shown):
+            found = work.sampler.offers(_question(work, wanted)[0], taken)
+            shown += [offer.row for offer in found]
         return described(work, {row: {"asked": asked} for row, asked, _ in found})
 
     def members(self, wanted: Reviewed) -> dict[str, Any]:
@@ -356,60 +380,57 @@ class LabelPage:
         shown = {one.row: {"asked": one.asked, "instead": one.instead} for one in members[: wanted.count]}
         return {"total": len(members), "images": described(work, shown)}
 
-    def questions(self) -> dict[str, list[dict[str, Any]]]:
-        """Return some ``disputed`` and ``restored`` images, with the label of ``page`` and ``table``."""
+    def disputed(self) -> list[dict[str, Any]]:
+        """Return some images whose cell an editor has changed too, with the answer of the ``page``."""
         work = self.work
-        disputed, restored = (
-            {row: {"other": entry.label} for row, entry in islice(rows.items(), GRID)}
-            for rows in (work.record.disputed(), work.record.restored() or {})
-        )
-        return {
-            "disputed": [
-                {**one, "page": one["other"], "table": one["label"]} for one in described(work, disputed)
-            ],
-            "restored": [
-                {**one, "page": one["label"], "table": one["other"]} for one in described(work, restored)
-            ],
-        }
+        rows = islice(work.record.disputed().items(), GRID)
+        return described(work, {row: {"page": entry.label} for row, entry in rows})
 
-    def labels(self, changes: list[Change]) -> dict[str, Any]:
+    def disagreements(self) -> list[dict[str, Any]]:
+        """Return the images about which two people disagree, with both ``answers``. The first holds."""
+        work = self.work
+        rows = work.record.disagreements().items()
+        return described(work, {row: {"answers": [(one.by, one.label) for one in two]} for row, two in rows})
+
+    def labels(self, changes: list[Change], person: Person = "", table: OpenedFor = "") -> dict[str, Any]:
         """Save answers, all or none. The reply comes once they are on the disk."""
         work = self.work
+        self._check_table(table, work)  # the question may have changed since the request came
         for change in changes:
             row_named(work, change.id)
         with _conflicts():
-            return self._reply(self.editor.answer(work, [Answer(**dict(change)) for change in changes]))
+            answers = [Answer(**dict(change)) for change in changes]
+            return self._reply(person, self.editor.answer(work, answers, self._who(person)))
 
-    def rename(self, renaming: Renaming) -> dict[str, Any]:
+    def rename(self, renaming: Renaming, person: Person = "") -> dict[str, Any]:
         """Rename a class, or merge it into another. The reply has the ``name`` as it was saved."""
         with _conflicts():
-            name = self.editor.rename(self.work, renaming.old, renaming.new)
-        return self._reply(f"“{renaming.old}” is “{name}” now.", name=name)
+            name = self.editor.rename(self.work, renaming.old, renaming.new, self._who(person))
+        return self._reply(person, f"“{renaming.old}” is “{name}” now.", name=name)
 
-    def undo(self, number: int) -> dict[str, Any]:
+    def undo(self, number: int, person: Person = "") -> dict[str, Any]:
         """Take back the edit that the state names as ``undo``."""
-        return self._travel(number, back=True)
+        return self._travel(number, True, person)
 
-    def redo(self, number: int) -> dict[str, Any]:
+    def redo(self, number: int, person: Person = "") -> dict[str, Any]:
         """Repeat the edit that the state names under ``redo``."""
-        return self._travel(number, back=False)
+        return self._travel(number, False, person)
 
-    def settle(self, decision: Decision) -> dict[str, Any]:
+    def settle(self, decision: Decision, person: Person = "") -> dict[str, Any]:
         """Decide about images whose row an editor has changed too."""
         with _conflicts():
-            self.editor.settle(self.work, decision.ids, decision.use_page)
-        return self._reply()
+            self.editor.settle(self.work, decision.ids, decision.use_page, self._who(person))
+        return self._reply(person)
 
-    def restored(self, decision: Decision) -> dict[str, Any]:
-        """Decide about the answers that the table lacks, as an older copy of it would."""
-        with _conflicts():
-            self.editor.settle_restored(self.work, decision.use_page)
-        return self._reply()
+    def ask(self, wanted: Wanted, person: Person = "") -> dict[str, Any]:
+        """Go on with another question, or add one. The state names it as soon as it is open."""
+        self.background.ask(wanted.name)
+        return self._reply(person)
 
-    def split(self, wanted: Wanted) -> dict[str, Any]:
+    def split(self, wanted: Wanted, person: Person = "") -> dict[str, Any]:
         """Keep a class apart from the one that some of its images were renamed to."""
         self.work.record.keep_apart(wanted.name)
-        return self._reply()
+        return self._reply(person)
 
     def image(
         self, id: str, side: Annotated[int, Query(ge=16, le=4096)] = 192, band: int = 0,
@@ -440,18 +461,18 @@ class LabelPage:
             for group in groups
         ]
 
-    def set_aside(self, ids: list[str]) -> dict[str, Any]:
+    def set_aside(self, ids: list[str], person: Person = "") -> dict[str, Any]:
         """Let all commands pass over these files, as for copies. Without any, bring back all such files."""
-        return self._reply(choosing.set_aside(self.work, self.editor, ids))
+        return self._reply(person, choosing.set_aside(self.work, ids, self._who(person)))
 
-    def keep_one(self, request: Request) -> dict[str, Any]:
+    def keep_one(self, request: Request, person: Person = "") -> dict[str, Any]:
         """Set aside the copies that are not needed, by the labels as they are now."""
         work, groups = self._copies(request)
         spare, differing = choosing.spare_copies(work, [group["ids"] for group in groups])
-        said = choosing.set_aside(work, self.editor, spare) if spare else "Nothing was set aside."
+        said = choosing.set_aside(work, spare, self._who(person)) if spare else "Nothing was set aside."
         if differing:
             said += f" Copies with different labels stay, in {counted(differing, 'group')}: correct these."
-        return self._reply(said)
+        return self._reply(person, said)
 
     def _copies(self, request: Request) -> tuple[Labelling, list[dict[str, Any]]]:
         """Return the labelling and its groups of copies, once all images have a vector."""
@@ -466,12 +487,15 @@ class LabelPage:
                 self._groups = basis, groups_of(collection, workers=0)  # a server must not fork
             return work, self._groups[1]
 
-    def _reply(self, said: str = "", **more: Any) -> dict[str, Any]:
-        return {"said": said, "state": self.state(), **more}
+    def _reply(self, person: str, said: str = "", **more: Any) -> dict[str, Any]:
+        return {"said": said, "state": self.state(person), **more}
 
-    def _travel(self, number: int, back: bool) -> dict[str, Any]:
+    def _who(self, person: str) -> str:
+        return " ".join(unquote(person).split()) or self._person
+
+    def _travel(self, number: int, back: bool, person: str) -> dict[str, Any]:
         with _conflicts():
-            return self._reply(self.editor.travel(self.work, number, back))
+            return self._reply(person, self.work.record.travel(number, back, self._who(person)))
 
     @contextmanager
     def _one_thread(self) -> Iterator[None]:
@@ -485,9 +509,15 @@ class LabelPage:
     def _in_place(self) -> None:
         self.work.watch.check()
 
-    def _same_table(self, x_table: Annotated[str, Header()] = "") -> None:
-        """Refuse a tab that was opened for an earlier server, with other images or another file."""
-        if x_table != self._table:
+    def _table(self, work: Labelling) -> str:
+        return hashlib.sha256(os.fsencode(f"{self._where}\0{work.record.question}")).hexdigest()
+
+    def _same_table(self, x_table: OpenedFor = "") -> None:
+        self._check_table(x_table, self.work)
+
+    def _check_table(self, x_table: str, work: Labelling) -> None:
+        """Refuse a tab that was opened for other images, another file or another question."""
+        if x_table != self._table(work):
             raise HTTPException(403, "Not saved: this page was opened for other labels. Reload it.")
 
 

@@ -78,6 +78,7 @@ class Background:
         self.improved: dict[str, Any] | None = None
         self._written = Written()
         self._folders = False
+        self._question: str | None = None
         self._cancel = Event()
         self._stop, self._retry, self._classify, self._improve = Event(), Event(), Event(), Event()
         self._failed = self._classify
@@ -124,6 +125,15 @@ class Background:
         self._cancel.clear()
         self._ask(self._improve)
 
+    def ask(self, question: str) -> None:
+        """Go on with another question, which is added to the table unless that has it."""
+        if self._improve.is_set() or self._classify.is_set():
+            raise UsageError("Wait until the work in the background is done.")
+        if not self.work.record.is_about(question):
+            self.work.record.add_question(question)
+            self._question = question
+            self._retry.set()
+
     def cancel(self) -> None:
         """Stop improving the encoder, and delete what has been made."""
         self._cancel.set()
@@ -149,7 +159,7 @@ class Background:
         """Return what the page shows. ``version`` changes with the vectors."""
         job, pool, classifying = self._job, self.work.pool, self._classify.is_set()
         step, improving = self._step if job is None else job.step, self._improve.is_set()
-        has_work = self._task is not None or classifying or improving or self._halted
+        has_work = self._task is not None or classifying or improving or self._halted or bool(self._question)
         return {
             "busy": self.failure is None and has_work,
             "task": self._task,
@@ -234,7 +244,8 @@ class Background:
 
     def _reopen(self) -> None:
         watch = self.work.watch
-        work = self._prepared(self.work.reopened)
+        question, self._question = self._question, None
+        work = self._prepared(partial(self.work.reopened, question))
         self.out = watch.followed(self.out)
         self._change_to(work)
 
@@ -354,7 +365,7 @@ class Background:
     def _forecast(self) -> None:
         work, self._task, self._step = self.work, FITTING, None
         if has_enough(work.record.read().labels):
-            _ = work.record.audit_files.hashes  # or the request that begins the audit would wait for them
+            _ = work.record.audits.hashes  # or the request that begins the audit would wait for them
             work.checker.renew(partial(self._on_all_images, FITTING, Forecast.of))
         work.checker.is_due = False
         self._version += 1
@@ -410,7 +421,7 @@ class Background:
             self._failed = self._classify
             self._report(error)
             return
-        if out != self.out and self.out.is_file():
+        if out != self.out and self.out.is_file() and not work.record.question:
             result["notes"].append(f"{self.out.name} was left as it is; the new classes are in {out.name}")
         # or else a button was pressed again, for other labels or outputs
         if self._asked_for is asked_for and self._folders == folders:
@@ -426,7 +437,7 @@ class Background:
         try:
             while not job.has_ended and not self._stop.is_set():
                 self.work.watch.check()  # or the process would create the old folder again
-                if self.work.watch.look():
+                if self.work.watch.look() or self._question:
                     self._reopen()
                 elif not meanwhile():
                     self._stop.wait(PAUSE)

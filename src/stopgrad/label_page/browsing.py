@@ -25,7 +25,6 @@ from stopgrad.classifiers.sample import RandomSample
 from stopgrad.data.decoding.decode import read_image
 from stopgrad.errors import UsageError
 from stopgrad.jobs.labelling import matches
-from stopgrad.jobs.labelling.editing import Editor
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.jobs.labelling.overview import Overview, sample_names
 from stopgrad.jobs.labelling.quality_scan import QualityScan
@@ -52,8 +51,8 @@ class SearchedBy(BaseModel):
 class Browsing:
     """Answers these requests for the labelling that ``work`` returns at that moment."""
 
-    def __init__(self, work: Callable[[], Labelling], editor: Editor) -> None:
-        self._work, self._editor, self._scan, self._laying_out = work, editor, QualityScan(), Lock()
+    def __init__(self, work: Callable[[], Labelling]) -> None:
+        self._work, self._scan, self._laying_out = work, QualityScan(), Lock()
         self._map: tuple[object, dict[str, Any]] | None = None
         self._overview: Overview | None = None
         self.getting = (self.map, self.guesses, self.explanation, self.more, self.poor)
@@ -114,7 +113,7 @@ class Browsing:
 
     def more(self, name: str) -> dict[str, Any]:
         """Return ``images`` that may be of a class, and how many were ``refused`` so far."""
-        refused = self._editor.refused(work := self._work(), name)
+        refused = (work := self._work()).record.passed_over(name)
         rows = matches.more_members(work, name, refused, _audited(work), STEP)
         return {"images": described(work, {row: {} for row in rows}), "refused": len(refused)}
 
@@ -171,7 +170,7 @@ class Browsing:
         """Return the classifier of the present labels, which is fitted once."""
         last, pool, known = self._overview, work.pool, work.record.read()
         if last is None or last.pool is not pool or last.known is not known:
-            last = self._overview = Overview(pool, known)
+            last = self._overview = Overview(pool, known, last)
         return last
 
 

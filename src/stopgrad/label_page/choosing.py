@@ -9,13 +9,12 @@ from stopgrad.data.labels.typed import class_key
 from stopgrad.data.usual_names import counted
 from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying._conditions import MOST
-from stopgrad.jobs.labelling.editing import Editor
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.label_page.replies import row_named
 from stopgrad.labels.record import Record
 
 
-def set_sum(record: Record, typed: str, members: Sequence[str]) -> None:
+def set_sum(record: Record, typed: str, members: Sequence[str], person: str) -> None:
     """Give a sum these classes, or remove it if there are none."""
     name, classes = " ".join(typed.split()), record.read().labels.classes
     if not name or "=" in name or class_key(name) in map(class_key, classes):
@@ -23,10 +22,10 @@ def set_sum(record: Record, typed: str, members: Sequence[str]) -> None:
     if gone := [one for one in members if one not in classes]:
         raise UsageError(f"There is no class '{gone[0]}' any more.")
     sums = record.choices(all_made=True).sums | {name: list(dict.fromkeys(members))}
-    record.choose(sums={name: own for name, own in sums.items() if own})
+    record.choose(person, sums={name: own for name, own in sums.items() if own})
 
 
-def set_conditions(record: Record, by: str, typed: Mapping[str, str]) -> None:
+def set_conditions(record: Record, by: str, typed: Mapping[str, str], person: str) -> None:
     """Change the conditions of some samples. Those of another way to divide the images are replaced."""
     choices = record.choices()
     conditions = dict(choices.conditions) if choices.by == by else {}
@@ -38,20 +37,20 @@ def set_conditions(record: Record, by: str, typed: Mapping[str, str]) -> None:
             )
     if len(set(conditions.values())) > MOST:
         raise UsageError(f"At most {MOST} conditions can be compared.")
-    record.choose(by=by, conditions=conditions)
+    record.choose(person, by=by, conditions=conditions)
 
 
-def set_aside(work: Labelling, editor: Editor, ids: Sequence[str]) -> str:
+def set_aside(work: Labelling, ids: Sequence[str], person: str) -> str:
     """Set the files of some images aside, or bring all back if there are none. Say what was done."""
     root, part = folder_of(work.record.settings), work.record.images.part
     files = [part.files(row_named(work, name)) for name in ids]
     if not isinstance(root, Path) or work.record.settings.has_scenes or not all(files):
         raise UsageError("Only whole files in a folder on this machine can be set aside.")
     if not ids:
-        editor.set_aside(work, lambda _: set(), "bringing all images back")
+        work.record.set_aside(lambda _: set(), "bringing all images back", person)
         return "All images are back."
     paths = {Path(os.path.relpath(file, root)).as_posix() for own in files for file in own}
-    editor.set_aside(work, paths.union, f"setting {counted(len(ids))} aside")
+    work.record.set_aside(paths.union, f"setting {counted(len(ids))} aside", person)
     return f"Set aside: {counted(len(ids))}. Their files stay where they are."
 
 

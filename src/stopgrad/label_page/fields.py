@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import Annotated, Any
 
 import numpy as np
+import torch
 from fastapi import HTTPException, Query, Response
 from fastapi.responses import JSONResponse
 
@@ -69,15 +70,12 @@ class Fields:
         """Return the labels of the same objects, and the classifier's ``guesses``. -1 stands for none."""
         work = self._work()
         overview, (rows, _) = self._overview(work), self._index(work).rows(file, box)
-        answers, pool, (classes, numbers, _) = (
-            _answers(work, file, rows),
-            overview.pool.rows,
-            overview.guesses,
-        )
+        answers, pool, classes = _answers(work, file, rows), overview.pool.rows, overview.classes
         answers["classes"] += [name for name in classes if name not in answers["classes"]]
         renumbered = np.array([*map(answers["classes"].index, classes), -1])
         places = pool.searchsorted(rows).clip(max=len(pool) - 1)
-        guesses = np.where(pool[places] == rows, renumbered[numbers.numpy()[places]], -1)
+        guesses, is_there = np.full(len(rows), -1), pool[places] == rows
+        guesses[is_there] = renumbered[overview.guesses_at(torch.from_numpy(places[is_there])).numpy()]
         guesses[answers["audited"]] = -1
         return JSONResponse(answers | {"guesses": guesses.tolist()})
 

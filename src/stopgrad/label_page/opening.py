@@ -14,6 +14,7 @@ from stopgrad.jobs import earlier
 from stopgrad.jobs.inputs import Data, Inputs, data_changes, job
 from stopgrad.jobs.labelling._improvement import with_newest_run
 from stopgrad.jobs.labelling._new_run import new_run_for
+from stopgrad.jobs.labelling.asking import about_question
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.label_page.api import LabelPage
 from stopgrad.networks._given import unused_model
@@ -23,7 +24,8 @@ from stopgrad.networks._given import unused_model
 def open_page(
     run: str | Path, data: Data, labels: LabelsLike, device: str, adapting: Mapping[str, Any], anchored: bool,
     model: nn.Module | None = None, classifier: str | Path | None = None,
-    wishes: tuple[str | bool | None, str | Path | None] = (None, None),
+    wishes: tuple[str | bool | None, str | Path | None] = (None, None), person: str | None = None,
+    question: str | None = None,
 ) -> LabelPage:  # fmt: skip
     """Return the page of a run, or of a folder and the arguments for ``adapting`` to it.
 
@@ -36,11 +38,11 @@ def open_page(
         if model is not None:
             raise unused_model(run)
         earlier.refuse(classifier)
-        work = Labelling.of_new_run(new.anchored() if anchored else new, labels, inputs.wishes)
+        work = Labelling.of_new_run(new.anchored() if anchored else new, labels, inputs.wishes, question)
         with display() as shown:
             if shown.visible and not new.is_finished:
                 shown.note(f"{new.out} is adapted while you label; if you stop, the same command continues")
-        return _page_of(work, labels)
+        return _page_of(work, labels, person)
     inputs, changes = with_newest_run(inputs, classifier), data_changes(inputs.data)
     if anchored and "name" in changes and Path(changes["name"]).is_dir():
         changes["name"] = Path(changes["name"]).absolute()
@@ -48,10 +50,12 @@ def open_page(
         changes["objects"] = Path(changes["objects"]).absolute()
     if anchored:
         inputs = inputs.with_run(inputs.run.absolute())
-    return _page_of(Labelling.open(inputs.with_data(changes), classifier), labels)
+    return _page_of(
+        Labelling.open(about_question(inputs.with_data(changes), question), classifier), labels, person
+    )
 
 
-def _page_of(work: Labelling, labels: LabelsLike) -> LabelPage:
+def _page_of(work: Labelling, labels: LabelsLike, person: str | None) -> LabelPage:
     if isinstance(labels, str | Path) and labels != NONE:
         work.record.remember_opened()
-    return LabelPage(work)
+    return LabelPage(work, person)

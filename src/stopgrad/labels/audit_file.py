@@ -1,32 +1,29 @@
-"""Keep the audit of a table in its hidden folder. Images are found again by their names and contents."""
+"""Turn an audit into entries of a store, and back. Images are found again by their names and contents."""
 
-import zipfile
+import io
+from collections.abc import Mapping
 from functools import cached_property
-from pathlib import Path
+from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
 
-from stopgrad._utils.files import whole_file
 from stopgrad.classifiers.audit import Audit, FixedTable
 from stopgrad.classifiers.labels import Ints, lots_of
-from stopgrad.data.files.storage import Stamp, stamp_of
-from stopgrad.data.labels.tracking.history import AUDIT_FILE
 from stopgrad.data.objects.store import Objects
 from stopgrad.data.parts import Part
-from stopgrad.errors import UsageError
-from stopgrad.labels.lots import positions
-from stopgrad.stored.formats import AUDITS, check_npz, stamp_npz
+from stopgrad.labels.lots import packed, positions
+from stopgrad.stored.project import AUDIT, ProjectStore
 
 _ARRAYS = ("index", "turns", "drawn", "pool")
 
 
-class AuditFiles:
-    """Reads and writes audits of the images of ``part``. So many ``workers`` read the images, once."""
+class Audits:
+    """Those of the images of ``part``. So many ``workers`` read the images, once."""
 
     def __init__(self, part: Part, workers: int | None) -> None:
         self._part, self._workers = part, workers
-        self._last: dict[Path, tuple[Stamp, Audit]] = {}
+        self._last: dict[ProjectStore, tuple[dict[str, bytes], Audit]] = {}
 
     @cached_property
     def hashes(self) -> tuple[NDArray[np.float64], Ints]:
@@ -35,42 +32,38 @@ class AuditFiles:
         rows = np.array([part.row(i) for i in range(len(part))])
         return lots_of(part.ids), part.store.checksums(rows, self._workers)
 
-    def read(self, folder: Path) -> Audit | None:
-        """Return the audit in a hidden folder; do not change it. It covers no image that has changed."""
-        if not (file := folder / AUDIT_FILE).is_file():
+    def read(self, store: ProjectStore, question: str) -> Audit | None:
+        """Return the audit of a question; do not change it. It covers no image that has changed."""
+        if not (entries := store.now((question, AUDIT))):
             return None
-        stamp = stamp_of(file)
-        if file not in self._last or self._last[file][0] != stamp:
-            self._last[file] = stamp, self._read(file)
-        return self._last[file][1]
+        if store not in self._last or self._last[store][0] != entries:
+            self._last[store] = dict(entries), self._read(entries)
+        return self._last[store][1]
 
-    def save(self, audit: Audit, folder: Path) -> None:
-        """Write an audit, with the `hashes`."""
+    def entries(self, audit: Audit) -> dict[str, bytes]:
+        """Return what a store keeps. The `hashes` are large and seldom change, so they have their own key."""
         arrays = {"accuracy": np.array(audit.accuracy)} | (
             {"find": np.array(audit.find)} if audit.find else {}
         )
-        if (table := audit.table) is not None:
-            arrays |= {name: np.asarray(getattr(table, name)) for name in ("classes", "number", *_ARRAYS)}
-            arrays["names"], arrays["checksums"] = self.hashes
-        with whole_file(folder / AUDIT_FILE) as temporary:
-            np.savez_compressed(temporary, allow_pickle=False, **arrays)
-            stamp_npz(temporary, AUDITS)
-        self._last.clear()
+        if (table := audit.table) is None:
+            return {"": packed(arrays)}
+        arrays |= {name: np.asarray(getattr(table, name)) for name in ("classes", "number", *_ARRAYS)}
+        return {"": packed(arrays), "images": self._images}
 
-    def _read(self, file: Path) -> Audit:
-        try:
-            check_npz(file, AUDITS)
-            with np.load(file) as stored:
-                audit = Audit(float(stored["accuracy"]), find=stored.get("find", ()))
-                if "classes" not in stored:
-                    return audit
-                arrays = {name: stored[name] for name in _ARRAYS}
-                table = FixedTable(tuple(stored["classes"].tolist()), number=int(stored["number"]), **arrays)
-                names, checksums = stored["names"], stored["checksums"]
-        except (OSError, KeyError, EOFError, zipfile.BadZipFile) as error:
-            raise UsageError(
-                f"{file}: damaged; delete it to begin a new audit, your labels are safe"
-            ) from error
+    @cached_property
+    def _images(self) -> bytes:
+        return packed(dict(zip(("names", "checksums"), self.hashes, strict=True)))
+
+    def _read(self, entries: Mapping[str, bytes]) -> Audit:
+        stored: dict[str, Any] = {}
+        for key in sorted(entries, reverse=True):
+            stored |= np.load(io.BytesIO(entries[key]))
+        audit = Audit(float(stored["accuracy"]), find=stored.get("find", ()))
+        if "classes" not in stored:
+            return audit
+        arrays = {name: stored[name] for name in _ARRAYS}
+        table = FixedTable(tuple(stored["classes"].tolist()), number=int(stored["number"]), **arrays)
+        names, checksums = stored["names"], stored["checksums"]
         named, now = self.hashes
         by_name = positions(named, names)
         by_name[checksums[by_name] != now] = -1

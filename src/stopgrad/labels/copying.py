@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from stopgrad.classifiers.labels import SKIPPED, Entry
+from stopgrad.classifiers.labels import SKIPPED
 from stopgrad.data.labels.interpreter import same
 from stopgrad.data.labels.tracking.history import Origin
 from stopgrad.data.labels.tracking.lines import Line
@@ -12,11 +12,12 @@ from stopgrad.data.usual_names import some
 from stopgrad.labels.joining import are_measured
 from stopgrad.labels.layers import Finder, Layers, columns_of
 from stopgrad.labels.places import link_to
+from stopgrad.stored.answers import SignedEntry
 
 
 def take_over(
     finder: Finder, layers: Layers, said: Said, earlier: Sequence[Table], lines: Mapping[int, Line]
-) -> dict[int, Entry]:
+) -> dict[int, SignedEntry]:
     """Return what the last table, which has ``said`` this, copies from the ``lines`` of ``earlier`` ones.
 
     Its history gets their origin and their choices, and its own labels stay.
@@ -25,7 +26,7 @@ def take_over(
     origin = history.origin = replace(history.origin, subfolders=layers.subfolders)
     for one in earlier:
         _add_source(origin, one)
-        history.choices = history.choices or one.read().as_saved().choices
+        history.choices = history.choices or one.read().history.choices
         history.class_order = history.class_order or one.read().history.class_order
     for one in layers.for_groups:
         linked = (finder.places.followed(link, table.folder) for link in origin.copied_from)
@@ -38,7 +39,7 @@ def take_over(
             differing.append(finder.scope.contents.ids[row])
         is_of_table = bool(line.name) or line.value is not None
         if not present and is_of_table and (line.label or line.asked == SKIPPED):
-            copied[row] = Entry(line.label, line.asked)
+            copied[row] = SignedEntry(line.label, line.asked)
     if are_measured(lines):
         origin.kind = "measurements"
     else:
@@ -52,5 +53,5 @@ def _add_source(origin: Origin, source: Table) -> None:
     """Pass on how a table's labels are to be read."""
     said = source.read()
     origin.question, origin.columns = origin.question or said.question, origin.columns or columns_of(source)
-    if said.history.confirmed or "classes" in (source.settings.label_kind, said.history.origin.kind):
+    if said.history.named_in_page or "classes" in (source.settings.label_kind, said.history.origin.kind):
         origin.kind = "classes"

@@ -10,6 +10,7 @@ from stopgrad.data.files.caches.space import tables_folder
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.sources import DataSettings
 from stopgrad.labels.defaults import COLUMNS, OF_SHAPES, is_copy
+from stopgrad.labels.known import KnownLabels
 from stopgrad.labels.layers import has_answers
 from stopgrad.labels.places import Places, link_to
 from stopgrad.labels.record import Record
@@ -24,14 +25,15 @@ def pass_labels_on(record: Record, folder: RunFolder, tested: Collection[str]) -
 
     The copy also names the images that are ``tested``.
     """
-    write_text(folder.label_table, _as_table(record, tested))
-    _refer(record, Places(folder.path, ""))
+    known, revision = record.read_with_revision()
+    write_text(folder.label_table, _as_table(record, known, tested))
+    _refer(record, Places(folder.path, ""), revision)
     return without_columns(record.settings).but(labels=str(folder.label_table), label_kind="classes")
 
 
 def with_present_labels(record: Record, folder: RunFolder, settings: DataSettings) -> DataSettings:
     """Return settings that read a derived run's labels as they are now, in place of its copy."""
-    text = _as_table(record, tested_by(folder))
+    text = _as_table(record, record.read(), tested_by(folder))
     if record.read().values is not None or text == folder.label_table.read_text(encoding="utf-8"):
         return settings
     name = hashlib.sha256(text.encode()).hexdigest()[:16]
@@ -45,8 +47,8 @@ def tested_by(folder: RunFolder) -> set[str]:
     return {row["id"] for row in rows if row.get("split") == "test"}
 
 
-def _refer(record: Record, places: Places) -> None:
-    """Store in a new run where a record's labels are, and how they are read."""
+def _refer(record: Record, places: Places, revision: str) -> None:
+    """Store in a new run where a record's labels are, how they are read, and their revision."""
     finder, top, parent = record.finder, record.top, record.finder.scope.run
     if record.own:
         record_parent(places.run, parent.path)
@@ -59,16 +61,15 @@ def _refer(record: Record, places: Places) -> None:
         settings |= finder.defaults.of_run.model_dump(include={*COLUMNS, *OF_SHAPES})
         link = record.settings.labels if base is None else link_to(base, places.run)
         places.update(parent={"table": link, "settings": settings, "has_groups": finder.defaults.has_groups})
-    places.update(columns=finder.columns)
+    places.update(columns=finder.columns_to_keep(top), revision=revision)
     if top is not None and top.can_write and has_answers(top):
-        places.remember(record.path, finder.columns, copied=True)
+        places.remember(record.path, finder.columns_to_keep(top), copied=True)
         back_up(places)
     elif top is not None and not top.is_at(base):
         places.remember_given(top.place, finder.columns_in(top))
 
 
-def _as_table(record: Record, tested: Collection[str]) -> str:
-    known = record.read()
+def _as_table(record: Record, known: KnownLabels, tested: Collection[str]) -> str:
     names = [*known.labels.classes, ""]
     columns = {"id": record.ids, "label": [names[number] for number in known.labels.index.tolist()]}
     if any(asked := known.labels.asked.tolist()):

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 import numpy as np
 import torch
 
-from stopgrad.classifiers.labels import RANDOM, RESERVED, SKIPPED, Entry, Labels, Mask
+from stopgrad.classifiers.labels import RANDOM, RESERVED, SKIPPED, Labels, Mask
 from stopgrad.data.labels.interpreter import same
 from stopgrad.data.labels.label_kinds import check_repeats
 from stopgrad.data.labels.second_answers import about_agreement, differ
@@ -41,6 +41,8 @@ def known_from(
         learned, inherited = seen.among(labels.known)
     seconds = _second_answers(layers) if values is None else []
     contested, agreement = _compared(lines, seconds, ids, _noun(finder))
+    if disputed := [row for said in tables for row in said.disputed | said.seconds]:
+        contested = np.isin(np.arange(count), disputed) | (False if contested is None else contested)
     notes = [*_notes(finder, layers, labels, draw, overruled), *agreement]
     return KnownLabels(
         labels=labels,
@@ -57,6 +59,7 @@ def known_from(
         inherited=inherited,
         notes=tuple(dict.fromkeys(notes)),
         contested=contested,
+        refused=_refused(tables),
     )
 
 
@@ -77,7 +80,7 @@ def merged(
             if not (line.label or line.asked):
                 continue
             below = lines[row].label if row in lines else ""
-            confirmed = line.key in said.history.confirmed
+            confirmed = said.history.is_confirmed(line.key)
             # older tables hold copies of the labels of subfolders; moving a file corrects such a label
             outdated = line in said.placed.moved and not (line.asked or confirmed)
             if below and (outdated or not line.label):
@@ -105,9 +108,12 @@ def are_measured(lines: Mapping[int, Line]) -> bool:
     return next((line.value is not None for line in lines.values() if line.label), False)
 
 
-def entries_of(lines: Mapping[int, Line]) -> dict[int, Entry]:
-    """Return each line's label, and how it was asked for."""
-    return {row: Entry(line.label, line.asked) for row, line in lines.items()}
+def _refused(tables: Sequence[Said]) -> dict[int, tuple[str, ...]]:
+    refused = dict[int, tuple[str, ...]]()
+    for said in tables:
+        for row, names in said.classes_by_row(said.history.ruled_out).items():
+            refused[row] = tuple(sorted({*refused.get(row, ()), *names}))
+    return refused
 
 
 def _second_answers(layers: Layers) -> list[tuple[str, dict[int, str]]]:
@@ -169,17 +175,20 @@ def _notes(finder: Finder, layers: Layers, labels: Labels, draw: Draw, overruled
 
 def about_open_questions(table: Table, ids: Sequence[str]) -> Iterator[str]:
     """Yield what the page would ask about a table that an editor has saved."""
-    said, until = table.read(), "the table is used as it is, until you choose in stopgrad label"
+    said = table.read()
+    until = "the table holds, and they are flagged 'disputed', until you choose in stopgrad label"
+    if said.seconds:
+        yield f"two people disagree about {some(ids[row] for row in said.seconds)}; {until}"
     if said.disputed:
         yield f"{table.place} and the page disagree about {some(ids[row] for row in said.disputed)}; {until}"
     for old, new in said.history.renamed.items():
-        if {same(old), same(new)} <= said.as_saved().classes:
+        if {same(old), same(new)} <= said.classes:
             yield (
                 f"'{old}' was renamed to '{new}' while more images got the old name; they are two "
                 "classes, until you merge them in stopgrad label or in the table"
             )
-    if said.restored:
+    if behind := said.merged.behind.get(said.history.question):
         yield (
-            f"{table.place} lacks the page's last answers for {some(ids[row] for row in said.restored)}, as "
-            f"an older copy would; {until}"
+            f"{table.place} lacks later answers for {some(behind)}, as an older copy would; they are used, "
+            "and stopgrad label writes them back"
         )

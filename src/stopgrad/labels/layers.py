@@ -13,7 +13,7 @@ from stopgrad.data.labels.interpreter import same
 from stopgrad.data.labels.tables.label_table import GIVEN
 from stopgrad.data.labels.tables.sheet import is_new
 from stopgrad.data.labels.tables.spreadsheet import GivenTable
-from stopgrad.data.labels.tracking.history import History, Origin, folder_beside
+from stopgrad.data.labels.tracking.history import History, Origin
 from stopgrad.data.labels.tracking.table import Said, Scope, Table, about_replaced
 from stopgrad.data.settings import NONE, RULES
 from stopgrad.data.sources import DataSettings
@@ -24,6 +24,7 @@ from stopgrad.labels.places import Places, link_to
 from stopgrad.migrations.tables import adds_to_run, began_as_copy
 from stopgrad.runs.images import without_columns
 from stopgrad.stored.links import Link, pure
+from stopgrad.stored.project import FIRST, folder_beside
 
 
 @dataclass
@@ -66,9 +67,18 @@ class Finder:
         )
         return {name: value for name, value in now.items() if value != before[name]}
 
+    def columns_to_keep(self, table: Table | None) -> dict[str, Any]:
+        """Return the `columns` without that of a question. A command that names none means the first."""
+        is_question = table is not None and table.read().history.question != FIRST
+        return {name: value for name, value in self.columns.items() if not (is_question and name == "label")}
+
     def columns_in(self, table: Table) -> dict[str, Any]:
         """Return those of the `columns` that a table has."""
-        return {name: value for name, value in self.columns.items() if getattr(table.settings, name) == value}
+        return {
+            k: value
+            for k, value in self.columns_to_keep(table).items()
+            if getattr(table.settings, k) == value
+        }
 
     def open(self, labels: LabelsLike) -> Layers:
         """Return the tables for the argument ``labels`` of a command."""
@@ -305,7 +315,9 @@ class Finder:
             if origin.adds_to and self._leads_to(origin.adds_to, hidden, table):
                 if origin.columns.get("label") == table.settings.label:
                     return self.table(path)
-            elif origin.subfolders is None and history.confirmed and began_as_copy(self.table(path), table):
+            elif (
+                origin.subfolders is None and history.named_in_page and began_as_copy(self.table(path), table)
+            ):
                 return self.table(path)
         return None
 
@@ -321,7 +333,7 @@ class Finder:
 
 def has_answers(table: Table) -> bool:
     """Whether a table has the column ``asked``, as the page and --suggest write it."""
-    return (sheet := table.read().sheet) is not None and "asked" in sheet.headings
+    return (sheet := table.read().sheet) is not None and sheet.has_asked
 
 
 def columns_of(table: Table) -> dict[str, Any]:

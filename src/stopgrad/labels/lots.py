@@ -1,23 +1,18 @@
 """The images among which a table's random sample is drawn, and the lot of each. No image is read for this."""
 
+import io
 import os
-import zipfile
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
-from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
-from stopgrad._utils.files import whole_file
 from stopgrad.classifiers.labels import RANDOM, Mask, lots_of
 from stopgrad.data.labels.tracking.content import Contents
-from stopgrad.data.labels.tracking.history import LOTS
 from stopgrad.data.labels.tracking.table import Table
-from stopgrad.errors import UsageError
-from stopgrad.stored.formats import check_npz, stamp_npz
+from stopgrad.stored.project import SAMPLE
 
 MOVES = 10
 """Most changes of path that are tried on the images without a label."""
@@ -30,18 +25,14 @@ class Draw(NamedTuple):
     later: Mask
 
     @classmethod
-    def read(cls, folder: Path | None, contents: Contents, renamed: Mapping[str, str]) -> "Draw":
-        """Read a table's hidden folder. ``renamed`` maps old ids of its images to new ones."""
+    def read(cls, sample: bytes | None, contents: Contents, renamed: Mapping[str, str]) -> "Draw":
+        """Read what was `stored`. ``renamed`` maps old ids of its images to new ones."""
         names = lots_of(contents.ids)
-        if folder is None or not (file := folder / LOTS).is_file():
+        if sample is None:
             return cls(names, np.zeros(len(names), bool))
-        try:
-            check_npz(file)
-            with np.load(file) as stored:
-                old_names, files, lots, later = (stored[key] for key in ("names", "files", "lots", "later"))
-                objects = stored["objects"].tobytes().decode().split("\0") if "objects" in stored else []
-        except (OSError, KeyError, zipfile.BadZipFile) as error:
-            raise UsageError(f"{file}: damaged; delete it, your labels are in the table") from error
+        with np.load(io.BytesIO(sample)) as stored:
+            old_names, files, lots, later = (stored[key] for key in ("names", "files", "lots", "later"))
+            objects = stored["objects"].tobytes().decode().split("\0") if "objects" in stored else []
         earlier = positions(names, old_names)
         if renamed or not np.isin(old_names, names).all():
             by_file = positions(_files(contents), files)
@@ -58,15 +49,19 @@ class Draw(NamedTuple):
             earlier = np.where((earlier < 0) & ~np.isin(by_path, earlier), by_path, earlier)
         return cls(np.where(earlier >= 0, lots[earlier], names), (earlier < 0) | later[earlier])
 
-    def save(self, folder: Path, contents: Contents) -> None:
-        """Write the lots with hashes of the images' names and of their files' identities."""
-        with whole_file(folder / LOTS) as temporary:
-            names, files = lots_of(contents.ids), _files(contents)
-            arrays = {"names": names, "files": files, "lots": self.lots, "later": self.later}
-            if contents.objects is not None:  # their names are their places
-                arrays["objects"] = np.frombuffer("\0".join(contents.ids).encode(), np.uint8)
-            np.savez(temporary, allow_pickle=False, **arrays)
-            stamp_npz(temporary)
+    def stored(self, contents: Contents) -> bytes:
+        """Return the lots with hashes of the images' names and of their files' identities."""
+        names, files = lots_of(contents.ids), _files(contents)
+        arrays = {"names": names, "files": files, "lots": self.lots, "later": self.later}
+        if contents.objects is not None:  # their names are their places
+            arrays["objects"] = np.frombuffer("\0".join(contents.ids).encode(), np.uint8)
+        return packed(arrays)
+
+
+def packed(arrays: Mapping[str, Any]) -> bytes:
+    """Return the bytes of an .npz file. Equal arrays give equal ones."""
+    np.savez_compressed(stream := io.BytesIO(), allow_pickle=False, **arrays)
+    return stream.getvalue()
 
 
 def _former_ids(ids: Sequence[str], renamed: Mapping[str, str]) -> Iterator[list[str]]:
@@ -92,7 +87,6 @@ def positions(wanted: Iterable[float], among: NDArray[np.float64] | NDArray[np.i
 
 def read_draw(tables: Sequence[Table], contents: Contents) -> Draw:
     """Return the draw of the last table that has one."""
-    folders = [table.folder for table in tables if (table.folder / LOTS).is_file()]
     renamed = {
         line.name: contents.ids[row]
         for placed in (table.read().placed for table in tables)
@@ -100,13 +94,13 @@ def read_draw(tables: Sequence[Table], contents: Contents) -> Draw:
         for line in lines
         if line in placed.moved
     }
-    return Draw.read(folders[-1] if folders else None, contents, renamed)
+    samples = (table.store.now(SAMPLE).get("") for table in reversed(tables))
+    return Draw.read(next(filter(None, samples), None), contents, renamed)
 
 
 def keep_draw(draw: Draw, tables: Sequence[Table], contents: Contents) -> None:
     """Note the images that a sample from elsewhere stands for, so that later ones can be told apart."""
     for table in tables:
-        is_unknown = table.tracked and not (table.folder / LOTS).exists()
+        is_unknown = table.tracked and not table.store.now(SAMPLE)
         if is_unknown and any(line.asked == RANDOM for line in table.read().lines.values()):
-            with suppress(OSError):  # labels can be used where nothing can be written
-                draw.save(table.folder, contents)
+            table.keep({SAMPLE: {"": draw.stored(contents)}})

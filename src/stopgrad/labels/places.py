@@ -17,7 +17,7 @@ from stopgrad.data.files.storage import Place, exists, file_digest, in_bucket, p
 from stopgrad.data.finding.data_names import folder_of, is_own
 from stopgrad.data.labels.tracking.choices import Choices
 from stopgrad.data.labels.tracking.content import Fingerprint
-from stopgrad.data.labels.tracking.history import History, folder_beside
+from stopgrad.data.labels.tracking.history import History
 from stopgrad.data.sources import DataSettings
 from stopgrad.data.splits.splits_file import Kept, checksum_of_id
 from stopgrad.data.tiles.grid import file_of, parsed
@@ -28,6 +28,7 @@ from stopgrad.runs.loading import LoadedRun
 from stopgrad.runs.whereabouts import follow_table, problem_with_table, project_of
 from stopgrad.stored.formats import KEY, LAST_TABLE
 from stopgrad.stored.links import Link, Trace, native, real
+from stopgrad.stored.project import folder_beside
 from stopgrad.stored.run import RunFolder
 
 _COMPARED = 16

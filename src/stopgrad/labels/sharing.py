@@ -11,11 +11,11 @@ from typing import Any
 
 from stopgrad._utils.files import link_or_copy, whole_file
 from stopgrad.data.files.storage import Place, resolved
-from stopgrad.data.labels.tracking.history import folder_beside
 from stopgrad.data.settings import NONE
 from stopgrad.errors import UsageError
 from stopgrad.labels.places import Places
 from stopgrad.runs.lineage import relatives
+from stopgrad.stored.project import folder_beside
 from stopgrad.stored.run import RunFolder
 
 BACKUP = "labels-backup"
@@ -82,4 +82,4 @@ def _has_labels_of_root(places: Places) -> bool:
 
 def _files_of(table: Path) -> list[Path]:
     hidden = table.parent / folder_beside(table).name
-    return [*(file for file in hidden.glob("[!.]*") if file.name != "lock"), table]
+    return [*(file for file in hidden.glob("[!.]*") if not file.name.endswith(("lock", "-journal"))), table]

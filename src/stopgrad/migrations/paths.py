@@ -8,10 +8,10 @@ from pathlib import Path
 from typing import Any
 
 from stopgrad.data.finding.data_names import path_of
-from stopgrad.data.labels.tracking.history import folder_beside
 from stopgrad.data.sources import DataSettings
 from stopgrad.errors import UsageError
 from stopgrad.stored.links import Check, Link, Trace, is_there, native, pure, real
+from stopgrad.stored.project import folder_beside
 from stopgrad.stored.run import Run, RunFolder
 
 

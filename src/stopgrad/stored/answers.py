@@ -1,4 +1,4 @@
-"""How a table of labels and its history store a person's answers."""
+"""How a table of labels and its store store a person's answers."""
 
 from typing import NamedTuple
 
@@ -12,3 +12,20 @@ class Entry(NamedTuple):
 
     label: str = ""
     asked: str = GIVEN
+
+
+UNNAMED = "?"
+"""Stands for a person whose name is not known."""
+
+
+class SignedEntry(NamedTuple):
+    """The two cells of an `Entry`, and the person ``by`` whom it was given in the page, if it was."""
+
+    label: str = ""
+    asked: str = GIVEN
+    by: str = ""
+
+    @property
+    def entry(self) -> Entry:
+        """What a table shows of it."""
+        return Entry(self.label, self.asked)

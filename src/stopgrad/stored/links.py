@@ -18,6 +18,8 @@ from stopgrad.migrations.links import entries
 Check = Callable[[Path], bool]
 _MARKED_BYTES, _MARKED_LINES, _MOST_CELLS = 2**18, 16, 64
 _OF_BYTES = "crc32:"
+_REVISION = re.compile(rb"r\d+[a-z]{6}")
+"""A cell that changes with each answer."""
 
 
 class Trace(NamedTuple):
@@ -188,4 +190,4 @@ def _holds(project: Path | None, *places: Path) -> bool:
 
 def _cells(line: bytes) -> set[str]:
     cells = (cell.strip(b" \"'") for cell in re.split(rb"[,;\t]", line))
-    return {f"{zlib.crc32(cell):08x}" for cell in cells if cell}
+    return {f"{zlib.crc32(cell):08x}" for cell in cells if cell and not _REVISION.fullmatch(cell)}

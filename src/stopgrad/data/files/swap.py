@@ -17,6 +17,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from stopgrad._utils.files import JsonObject, patiently, write_text
+from stopgrad._utils.progress import warn
 
 STAGE = ".stopgrad-new"
 """How the name of a stage ends."""
@@ -100,8 +101,8 @@ def finish(place: Path) -> None:
             for move in _moves(places):
                 _rename(*move)
             plan.unlink()
-    for one in places:
-        _clear(one)
+    for file, name in (pair for one in places for pair in _clear(one)):
+        warn(f"{file} was changed while its new version was written; it is kept as {name.name}")
 
 
 def is_unfinished(place: Path) -> bool:

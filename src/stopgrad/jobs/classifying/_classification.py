@@ -38,6 +38,8 @@ class Classification:
     """How the classes are counted: as the project has chosen, unless the call says otherwise."""
     project: str = ""
     """The `project_digest`, if the model was fitted to labels."""
+    revision: str = ""
+    """That of the project whose labels were read."""
 
     @cached_property
     def colours(self) -> dict[str, str]:

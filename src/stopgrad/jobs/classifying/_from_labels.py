@@ -40,13 +40,20 @@ from stopgrad.stored.run import RunFolder
 
 
 def from_labels(
-    inputs: Inputs, outputs: OutputFiles, classifier: str | Path | None, second: Sequence[str | Path]
+    inputs: Inputs,
+    outputs: OutputFiles,
+    classifier: str | Path | None,
+    second: Sequence[str | Path],
+    question: str | None = None,
 ) -> Classification:
     """Fit a new model. Images without any label get the run's saved one.
 
     The ``second`` tables are other people's, and are compared with the labels.
     """
     source, record = ImageSource.labelled(inputs)
+    if question is not None and not record.is_about(question):
+        have = f"; the table has {some(record.questions)}" if record.questions else ""
+        raise UsageError(f"--question {quote(question)}: there are no such labels{have}")
     for table in second:
         outputs.spare(table)
         record.compare_with(table)
@@ -74,7 +81,7 @@ def _from_record(
 ) -> Classification:
     run, data, labels = source.run, source.inputs.data, source.inputs.labels
     added_to = earlier.resume(source, record, classifier)
-    known, file = record.read(), source.loaded.folder.path / FILE
+    (known, revision), file = record.read_with_revision(), earlier.classifier_of(source, record)
     notes, stamps = list(known.notes), _stamps_of_labelled(source, known)
     if not known.labels.classes:
         if classifier or is_in_memory(labels) or labels not in (None, NONE):
@@ -113,7 +120,7 @@ def _from_record(
         metadata = replace(metadata, run_table=table_digest(source))
     if classifier is None and _has_usual_labels(source, record):
         metadata = replace(metadata, run_labels=labels_digest(record))
-    if source.own:
+    if source.own and not record.question:
         stop_scoring_subfolders(source.loaded.folder.path, known.labels.classes)
     if added_to is not None:
         report_unchecked(added_to, inference, embedded, predictions)
@@ -126,7 +133,16 @@ def _from_record(
         file = file.with_stem(file.stem + source.suffix)
     known, labels_of = known.take(embedded.rows), labels_name(record)
     return Classification(
-        embedded, predictions, metadata, file, notes, known, labels_of, choices=choices, project=project
+        embedded,
+        predictions,
+        metadata,
+        file,
+        notes,
+        known,
+        labels_of,
+        choices=choices,
+        project=project,
+        revision=revision,
     )
 
 
@@ -137,7 +153,7 @@ def _has_usual_labels(source: ImageSource, record: Record) -> bool:
         if is_in_memory(labels) or not record.tables:
             return False
         remembered |= {*COLUMNS, *OF_SHAPES}
-    return source.own and source.inputs.data.keys() <= remembered
+    return source.own and not record.question and source.inputs.data.keys() <= remembered
 
 
 def _renewed(inputs: Inputs) -> tuple[SavedModel | None, list[str]]:

@@ -194,6 +194,7 @@ def _shown_by(result: Classification) -> Shown:
         classes=digest(table["id"], table.get("class") or table.get("value"), table["label"]),
         shares=shares_digest(result.choices),
         project=result.project,
+        revision=result.revision,
         images=len(table["id"]),
         labels=sum(label is not None for label in table["label"]),
     )

@@ -127,8 +127,9 @@ def _make_token(file: Path) -> None:
 
 
 def labels_name(record: Record) -> str:
-    """Return the name of the last table of labels, if any. Another table may answer another question."""
-    return next((table.name for table in reversed(record.tables) if table.is_file()), "")
+    """Return the name of the last table of labels, if any, with that of any further question."""
+    name = next((table.name for table in reversed(record.tables) if table.is_file()), "")
+    return f"{name}/{record.question}" if record.question else name
 
 
 @lru_cache

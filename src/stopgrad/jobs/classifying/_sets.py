@@ -42,6 +42,7 @@ class Shown(NamedTuple):
         classes: the class and the label of each image.
         shares: how these are counted.
         project: the `project_digest`, if it was fitted to labels.
+        revision: that of the project whose labels it shows; "" if they have no store.
     """
 
     subject: str
@@ -50,6 +51,7 @@ class Shown(NamedTuple):
     project: str
     images: int
     labels: int
+    revision: str = ""
 
 
 def digest(*values: object) -> str:

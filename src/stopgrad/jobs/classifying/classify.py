@@ -29,6 +29,7 @@ def classify(
     folders: str | Path | None = None, link: bool = False, objects: str | Path | None = None,
     sums: Sums = None, second: str | Path | Sequence[str | Path] = (),
     surroundings: str | bool | None = None, measurements: str | Path | None = None,
+    question: str | None = None,
 ) -> Classified:  # fmt: skip
     """Give every image a class, from however few labels. Measurements get a regression.
 
@@ -72,6 +73,7 @@ def classify(
             the sums that were made in the labelling page.
         second: the table of another person, or several. Images on which it disagrees with the labels are
             listed, and get the flag "disputed".
+        question: the column of labels, if the table has several. Each has a classifier of its own.
 
     Returns:
         The figures, such as ``accuracy`` and ``classes``, and the ``table`` with a row for each image.
@@ -84,7 +86,7 @@ def classify(
         >>> result.table.sort_values("confidence").head()  # doctest: +SKIP
     """
     with display(not quiet):
-        changes = data_changes(data, tile=tile, objects=objects, batch=batch)
+        changes = data_changes(data, tile=tile, objects=objects, batch=batch, label=question)
         given, may_change = Path(run), classifier is None or str(classifier) == NONE
 
         def opened(run: Path) -> Inputs:
@@ -101,9 +103,11 @@ def classify(
 
         if classifier is None or labels is not None or str(classifier) == NONE:
             others = [second] if isinstance(second, str | Path) else second
-            result = from_labels(inputs, outputs, classifier, others)
+            result = from_labels(inputs, outputs, classifier, others, question)
             while may_change and (new := without_wrong_guesses(result, inputs)):
-                result = from_labels(inputs := opened(new), outputs, classifier, others)
+                result = from_labels(inputs := opened(new), outputs, classifier, others, question)
+        elif question is not None:
+            raise UsageError("--question: a saved classifier answers its own question; remove one of the two")
         elif second:
             raise UsageError("second: a saved classifier reads no labels to compare with; add labels=...")
         else:

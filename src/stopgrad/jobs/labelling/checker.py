@@ -6,7 +6,7 @@ labels, since `classify` would give another.
 """
 
 import copy
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import nullcontext, suppress
 from threading import RLock
 from typing import Any, NamedTuple
@@ -16,7 +16,7 @@ import numpy as np
 from stopgrad._utils.percent import in_percent
 from stopgrad.classifiers.audit import Audit
 from stopgrad.classifiers.checking import AUDIT, CHECK, DONE, Checking, Recall, has_enough
-from stopgrad.classifiers.labels import Ints, Labels
+from stopgrad.classifiers.labels import Ints, Labels, Mask
 from stopgrad.classifiers.trust import ClassFigures, is_easy
 from stopgrad.errors import UsageError
 from stopgrad.jobs.labelling.checks import Forecast, save_draws
@@ -142,8 +142,8 @@ class Checker:
             return checking.with_shares(classes)
         return [{**one, "share": None} for one in classes] if waits or len(self.drawn()) else classes
 
-    def next_round(self, count: int) -> CheckRound:
-        """Return up to ``count`` images to look at. Any draws are saved."""
+    def next_round(self, count: int, taken: Collection[int] = ()) -> CheckRound:
+        """Return up to ``count`` images that no other person has ``taken``. Any draws are saved."""
         with self._lock, self._record.drawing() if self._record.audit() else nullcontext():
             (checking, figures, *_), forecast = self._now(), self.forecast
             audit, labels, stage = self._record.audit(), self._record.read().labels, figures["stage"]
@@ -151,23 +151,26 @@ class Checker:
                 self.is_due |= stage == WAITING
                 if stage != WAITING or audit is None or audit.table is None:
                     return CheckRound(stage)
-                drawn = audit.table.waiting(labels)[:count]  # as after a restart; these need no fit
+                drawn = audit.table.waiting(labels)  # as after a restart; these need no fit
+                drawn = drawn[~np.isin(drawn, list(taken))][:count]
                 return CheckRound(AUDIT if len(drawn) else stage, tuple(drawn.tolist()))
-            added = forecast.added(labels)
+            added, is_free = forecast.added(labels), ~np.isin(forecast.rows, list(taken))
             if stage == CHECK:
-                places, name = _grid(checking, min(figures["to_check"], count * len(labels.classes)), count)
+                among = min(figures["to_check"], count * len(labels.classes))
+                places, name = _grid(checking, among, count, is_free)
             elif stage == AUDIT:
                 table, name = checking.with_draws(0, audit.random), None
                 is_new = checking.audit is None or table.index is not checking.audit.index
                 if is_new and added != 0:  # the classes that it fixes should profit from all labels
                     self.is_due = True
                     return CheckRound(WAITING)
-                if not len(table.waiting(checking.labels)):
+                if not is_free[table.waiting(checking.labels)].any():
                     table = checking.with_draws(count, audit.random)
                     # a new table does not know the former names of the classes to find
                     aim = Audit(audit.accuracy, find=figures["find"]) if is_new else audit
                     save_draws(self._record, aim, table, forecast.rows)
-                places = table.waiting(checking.labels)[:count]
+                places = table.waiting(checking.labels)
+                places = places[is_free[places]][:count]
             else:
                 self._release()
                 return CheckRound(stage)
@@ -210,9 +213,12 @@ def _without_fit(labels: Labels, audit: Audit) -> Checking:
     return Checking.of(labels, np.zeros(count, np.int64), np.ones(count), audit)
 
 
-def _grid(checking: Checking, among: int, count: int) -> tuple[Ints, str]:
+def _grid(checking: Checking, among: int, count: int, is_free: Mask) -> tuple[Ints, str]:
     """Return up to ``count`` likely errors, of the class that is commonest ``among`` the likeliest."""
-    rows = checking.likeliest_errors(checking.figures()["to_check"])
+    rows = checking.likeliest_errors(wanted := checking.figures()["to_check"])
+    if not is_free.all():
+        rows = checking.likeliest_errors(wanted + int((~is_free).sum()))
+        rows = rows[is_free[rows]][:wanted]
     predicted = checking.predicted[rows]
-    number = int(np.bincount(predicted[:among]).argmax())
+    number = int(np.bincount(predicted[:among], minlength=1).argmax())
     return rows[predicted == number][:count], checking.labels.classes[number]

@@ -41,7 +41,9 @@ def out_for(work: Labelling, wanted: Path) -> Path:
     """Return a name for the table of classes under which it replaces no other."""
     record = work.record
     tables = OwnTables(work.folder, record.settings, record.own, record.images.part, labels_name(record))
-    return tables.name_for(wanted)
+    return tables.name_for(
+        wanted.with_stem(f"{wanted.stem}-{record.question}") if record.question else wanted
+    )
 
 
 def beside(table: Path, has_folders: bool) -> dict[str, Any]:
@@ -68,6 +70,8 @@ def _command(work: Labelling, verb: str, place: Path, data: Mapping[str, Any], o
     for name, value in data.items():
         if name in ("name", "tile", "objects"):
             words += ["--data" if name == "name" else f"--{name}", value]
+        elif name == "label" and work.record.question:
+            words += ["--question", value]
         elif name != "opened":
             words += ["--set", f"data.{name}={json.dumps(value, default=str, ensure_ascii=False)}"]
     if isinstance(table, str | Path):

@@ -30,6 +30,7 @@ from stopgrad.jobs.labelling._first_look import MOST, FirstLook
 from stopgrad.jobs.labelling._new_run import NewRun
 from stopgrad.jobs.labelling._pool import FIRST, Pool, Supply, Task
 from stopgrad.jobs.labelling._watch import FolderWatch
+from stopgrad.jobs.labelling.asking import about_question
 from stopgrad.jobs.labelling.checker import Checker
 from stopgrad.jobs.labelling.sampler import Sampler
 from stopgrad.jobs.reports import stop_scoring_subfolders
@@ -86,25 +87,35 @@ class Labelling:
         return cls(_following_run(source), record, source)
 
     @classmethod
-    def of_new_run(cls, new: NewRun, labels: LabelsLike, wishes: Wishes = NO_WISHES) -> "Labelling":
+    def of_new_run(
+        cls, new: NewRun, labels: LabelsLike, wishes: Wishes = NO_WISHES, question: str | None = None
+    ) -> "Labelling":
         """Begin with the images of a run, whether or not it is finished."""
         inputs = replace(Inputs.open(new.out, new.objects, labels, new.settings.device), wishes=wishes)
         if new.is_finished:
             new.begin()
-            return cls.open(inputs)
+            return cls.open(about_question(inputs, question))
+
+        def record_of(inputs: Inputs) -> Record:
+            settings = new.settings.data.but(label=inputs.data.get("label", new.settings.data.label))
+            return Record(settings, new.out, labels=inputs.labels, writing=True)
+
         with phase("Finding the images", kept=False), listed_once():
-            record = Record(new.settings.data, new.out, labels=labels, writing=True)
+            record = record_of(inputs := about_question(inputs, question, record_of))
         work = cls(inputs, record, new)
         new.begin()
         return work
 
-    def reopened(self) -> "Labelling":
-        """Find the images again, wherever the project is now. Use the run if it has been finished."""
-        work = self._found_again()
+    def reopened(self, question: str | None = None) -> "Labelling":
+        """Find the images again, wherever the project is now. Use the run if it has been finished.
+
+        By default, the ``question`` stays the same.
+        """
+        work = self._found_again(question)
         work.watch.go_on_from(self.watch)
         return work
 
-    def _found_again(self) -> "Labelling":
+    def _found_again(self, question: str | None) -> "Labelling":
         follow, run = self.watch.followed, self.watch.followed(self.inputs.run)
         labels: LabelsLike = follow(self.record.path)
         if not follow(self.record.path).exists():
@@ -113,13 +124,15 @@ class Labelling:
             data = {**new.changes["data"], "name": self._followed(new.changes["data"]["name"])}
             data |= {name: self._followed(place) for name, place in new.objects.items()}
             new = replace(new, out=run, changes=new.changes | {"data": data})
-            return self.of_new_run(new, labels, self.inputs.wishes)
+            return self.of_new_run(new, labels, self.inputs.wishes, question or self.inputs.data.get("label"))
         data, images = dict(self.inputs.data), folder_of(self.record.settings)
         if "name" in data:
             data["name"] = self._followed(data["name"])
         elif isinstance(images, Path) and follow(images).name != images.name:
             data["name"] = follow(images)  # a run finds its images only under their old name
-        return self.open(replace(self.inputs.with_run(run), data=data, labels=labels))
+        return self.open(
+            about_question(replace(self.inputs.with_run(run), data=data, labels=labels), question)
+        )
 
     def _followed(self, argument: Any) -> Any:
         is_path = isinstance(argument, str | Path) and argument != NONE and not is_url(argument)
@@ -137,7 +150,7 @@ class Labelling:
     def update_report(self) -> None:
         """Let the run's report stop scoring subfolders, if the labels so far name other classes."""
         with suppress(UsageError):
-            if self.record.own:
+            if self.record.own and not self.record.question:
                 stop_scoring_subfolders(self.folder, self.record.read().labels.classes)
 
     @property

@@ -56,11 +56,11 @@ def similar_to(pool: Pool, examples: Sequence[Tensor], start: int, count: int) -
 
 
 def more_members(
-    work: Labelling, name: str, refused: Collection[str], withheld: Collection[int], count: int
+    work: Labelling, name: str, refused: Collection[int], withheld: Collection[int], count: int
 ) -> list[int]:
-    """Do `more_of`, with the ids of the ``refused`` images. The ``withheld`` rows are left out."""
-    pool, row_of = work.pool, work.record.row_of
-    places = np.flatnonzero(np.isin(pool.rows, [row_of[image] for image in refused if image in row_of]))
+    """Do `more_of`, with the ``refused`` rows. The ``withheld`` rows are left out."""
+    pool = work.pool
+    places = np.flatnonzero(np.isin(pool.rows, list(refused)))
     units, labels = _with_earlier(pool, work.record.read().take(pool.rows).labels, name)
     found = more_of(units, labels, name, places, count + len(withheld))
     return [row for row in pool.rows[found].tolist() if row not in withheld][:count]

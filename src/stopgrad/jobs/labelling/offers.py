@@ -1,6 +1,7 @@
 """Which images the page shows: the next ones to label, and those of one class. Rows are the folder's."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
+from dataclasses import replace
 from typing import NamedTuple
 
 import numpy as np
@@ -23,9 +24,17 @@ class Member(NamedTuple):
     instead: str | None = None
 
 
-def next_images(work: Labelling, only_random: bool = False) -> list[choice.Offer]:
-    """Return a few images to label. Chosen ones come from the pool, random ones from the whole folder."""
+def next_images(
+    work: Labelling, only_random: bool = False, taken: Collection[int] = ()
+) -> list[choice.Offer]:
+    """Return a few images to label. Chosen ones come from the pool, random ones from the whole folder.
+
+    Those that are ``taken`` by another person are left out.
+    """
     known, pool = work.record.read(), work.pool
+    if taken:
+        known = replace(known, lots=known.lots.copy())
+        known.lots[list(taken)] = np.nan  # neither chosen nor drawn
     inside = known.take(pool.rows)
     chosen = [] if only_random else choice.chosen_round(pool.space, inside.labels, inside.lots)
     chosen = [offer._replace(row=int(pool.rows[offer.row])) for offer in chosen]
@@ -34,7 +43,7 @@ def next_images(work: Labelling, only_random: bool = False) -> list[choice.Offer
         chosen = [
             by_row.get(row) or choice.Offer(row, CHOSEN) for row in work.questions.mixed_into(rows, known)
         ]
-    if not only_random and (again := work.record.to_ask_again()):
+    if not only_random and (again := [row for row in work.record.to_ask_again() if row not in taken]):
         chosen = [choice.Offer(row, CHOSEN) for row in again[: choice.ROUND]]
     drawn = work.checker.drawn()
     chosen = [choice.Offer(offer.row, AUDITED) if offer.row in drawn else offer for offer in chosen]

@@ -9,7 +9,8 @@ from torch import Tensor
 
 from stopgrad.classifiers.classifier import fit_from
 from stopgrad.classifiers.earlier import prior_of
-from stopgrad.classifiers.held_out import HeldOut, hold_out
+from stopgrad.classifiers.held_out import HeldOut, correction, hold_out
+from stopgrad.classifiers.labels import Labels
 from stopgrad.classifiers.model import lead
 from stopgrad.classifiers.neighbours import nearest
 from stopgrad.jobs.counts import main_way
@@ -19,6 +20,8 @@ from stopgrad.labels.known import KnownLabels
 from stopgrad.labels.record import Record
 
 AT_ONCE = 8192
+CORRECTED, MOST_CORRECTED = 0.1, 300
+"""Share and number of the labels that may change before the guesses of a field need a new fit."""
 
 
 class Guesses(NamedTuple):
@@ -33,10 +36,33 @@ class Guesses(NamedTuple):
 
 
 class Overview:
-    """The classifier of a ``pool`` with the labels that are ``known``. It is fitted at its first use."""
+    """The classifier of a ``pool`` with the labels that are ``known``. It is fitted at its first use.
 
-    def __init__(self, pool: Pool, known: KnownLabels) -> None:
+    Until then, the fit of an ``earlier`` one may serve for `guesses_at`.
+    """
+
+    def __init__(self, pool: Pool, known: KnownLabels, earlier: "Overview | None" = None) -> None:
         self.pool, self.known, self._inside = pool, known, known.take(pool.rows)
+        self._fitted: tuple[Labels, HeldOut] | None = None
+        if earlier is not None and earlier.pool.space is pool.space:
+            self._fitted = earlier._fitted
+
+    def guesses_at(self, places: Tensor) -> Tensor:
+        """Return the `Guesses.numbers` of some images. A few answers only correct the last fit."""
+        labels, scores = self._inside.labels, None
+        if self._fitted is not None and labels.earlier is None:
+            before, held = self._fitted
+            changes = int((before.index != labels.index).sum())
+            if before.classes == labels.classes and changes <= min(
+                CORRECTED * len(held.rows), MOST_CORRECTED
+            ):
+                scores = held.solution.scores(held.space, places)
+                scores += correction(held, before, labels).scores(held.space, places) if changes else 0
+        index = torch.from_numpy(labels.index)[places]
+        if not len(places) or (scores is None and (scores := self._scores(places)) is None):
+            return index
+        every = torch.zeros(len(labels.index), scores.shape[1]).index_copy(0, places, scores)
+        return self._inside.without_refused(every)[places].argmax(1).where(index < 0, index)
 
     @cached_property
     def guesses(self) -> Guesses:
@@ -81,7 +107,14 @@ class Overview:
         inside = self._inside
         if inside.values is not None or not can_fit(self.pool.rows, self.known):
             return None
-        return hold_out(self.pool.space, inside.labels, ~inside.learned, inside.groups)
+        held = hold_out(self.pool.space, inside.labels, ~inside.learned, inside.groups)
+        self._fitted = inside.labels, held
+        return held
+
+    @property
+    def classes(self) -> tuple[str, ...]:
+        """Those of the `guesses`."""
+        return self._inside.labels.classes
 
 
 def sample_names(record: Record) -> list[str]:

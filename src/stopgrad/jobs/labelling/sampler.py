@@ -4,7 +4,7 @@ A request only reads the last `SharesEstimate`. The next one is made in the back
 """
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import NamedTuple
 
 from stopgrad.classifiers.choice import ROUND, Offer
@@ -77,10 +77,11 @@ class Sampler:
             self.due = question
         return self._last[question][0] if question in self._last else None
 
-    def offers(self, question: Question) -> list[Offer]:
+    def offers(self, question: Question, taken: Collection[int] = ()) -> list[Offer]:
         """Return a few images of the samples with the widest intervals. They have no suggestion."""
         last, is_open = self.estimate(question, ANSWERS), self._record.read().labels.open
-        return [Offer(row, DIRECTED) for row in last.rows if is_open[row]][:ROUND] if last else []
+        rows = [row for row in last.rows if is_open[row] and row not in taken] if last else []
+        return [Offer(row, DIRECTED) for row in rows[:ROUND]]
 
     def _audit(self) -> object:
         """Return what the shares take from the audit, beside its answers, and the sums."""

@@ -26,6 +26,7 @@ from stopgrad.jobs.inputs import Data, Inputs, job, with_objects
 from stopgrad.jobs.labelling._improvement import with_newest_run
 from stopgrad.jobs.labelling._new_run import new_run_for
 from stopgrad.jobs.labelling._pool import FIRST, drawable
+from stopgrad.jobs.labelling.asking import about_question
 from stopgrad.jobs.labelling.checks import can_check, next_checks
 from stopgrad.jobs.labelling.commands import described
 from stopgrad.jobs.labelling.directed import next_directed
@@ -61,6 +62,7 @@ def suggest(
     without: str | Sequence[str] = (), objects: str | Path | None = None,
     find: str | Sequence[str] = (),
     surroundings: str | bool | None = None, measurements: str | Path | None = None,
+    question: str | None = None,
 ) -> Suggested:  # fmt: skip
     """Write the images to label next into a table, whose column ``label`` is for you to fill.
 
@@ -88,6 +90,7 @@ def suggest(
         objects: masks, boxes or points, as for `adapt`; by default the run's.
         surroundings, measurements: for objects, as for `classify`.
         find: a class, or several that count together. ``accuracy`` is then the percent of them to find.
+        question: the column of ``out`` to fill, which is added unless it is there; by default ``label``.
 
     Returns:
         The ids of the ``chosen`` and of the ``random`` images. The former are chosen among the ``ready``
@@ -99,6 +102,10 @@ def suggest(
     """
     path = check_table(out, (".csv",))
     _check(path, (count, random, directed), labels)
+    if question is not None:
+        if labels is not None and not (isinstance(labels, str | Path) and Path(labels) == path):
+            raise UsageError("--question: its answers go into a column of --out; leave out --labels")
+        labels = path
     if (by or without) and not directed:
         raise UsageError("--by and --without are for --directed N; add it")
     audit = Audit.for_goal(accuracy, find)
@@ -109,7 +116,7 @@ def suggest(
             earlier.refuse(classifier)
             new.adapt()
             inputs = inputs.with_run(new.out).with_data(new.objects)
-        inputs = with_newest_run(inputs, classifier)
+        inputs = about_question(with_newest_run(inputs, classifier), question)
         source, record = ImageSource.labelled(inputs, writing=True)
         afresh = labels is None and bool(record.read().labels.known.all())
         of_subfolders = not record.read().question

@@ -270,7 +270,7 @@ export class Grid {
     return this.#save(() => {
       const images = this.page.isAlone ? this.page.images : this.selection;
       if (!images.length) return this.tiles.length || this.source.picker ? "First select the images: click them, or select all." : "There is no image to label here.";
-      return images.map((one) => [one, { label, asked: label ? this.#askedAs(one) : "skipped", is_typed: isNew }]);
+      return images.map((one) => [one, { label, asked: label ? this.#askedAs(one) : "skipped", is_typed: isNew, settles: this.source.settles }]);
     });
   }
 
@@ -369,7 +369,8 @@ export class Grid {
       const saved = new Map(page.images.map((one) => [one.id, one]));
       this.#show({ ...this.page, isResumed: false, images: this.page.images.map((one) => saved.get(one.id) ?? one) }, this.tiles);
       this.#keep();
-    } else if (isDone && hasNext) this.turnTo(this.start + PAGE);
+    } else if (this.source.settles) this.load({ isFresh: true }); // they have left the list
+    else if (isDone && hasNext) this.turnTo(this.start + PAGE);
     else if (isDone && page.total === undefined) this.load({ isFresh: true, page: page.isAlone ? { ...page, images: page.rest } : undefined });
     else if (isDone) this.#renew(page);
     else if (String(page.images.map(keyOf)) !== String(this.page.images.map(keyOf))) this.load({ page });

@@ -1,6 +1,7 @@
 // The labelling page. The steps "Label" and "Check" show the grid, between its sources and the classes; "Results" takes their place.
 import { make } from "../page.js";
 import { link, number, redraw, worded } from "./elements.js";
+import { Asking } from "./asking.js";
 import { Grid } from "./grid.js";
 import { listenToKeys } from "./keys.js";
 import { FolderMap } from "./map.js";
@@ -8,7 +9,7 @@ import { Naming } from "./naming.js";
 import { Progress } from "./progress.js";
 import { Questions } from "./questions.js";
 import { Results } from "./results.js";
-import { sourceAt, sourcesHere } from "./sources/index.js";
+import { isListed, sourceAt, sourcesHere } from "./sources/index.js";
 import { Steps } from "./steps.js";
 import { store } from "./store.js";
 import { Summary } from "./summary.js";
@@ -32,10 +33,10 @@ export class Label {
     if (!store.table) throw new Error(store.silence);
     const grid = new Grid();
     Object.assign(this, { grid, steps: new Steps(), map: new FolderMap(grid), naming: new Naming(grid), results: new Results() });
-    Object.assign(this, { summary: new Summary(), progress: new Progress(), questions: new Questions(), sources: make("nav", { className: "sources", ariaLabel: "Images to show" }) });
+    Object.assign(this, { asking: new Asking(), summary: new Summary(), progress: new Progress(), questions: new Questions(), sources: make("nav", { className: "sources", ariaLabel: "Images to show" }) });
     this.desk = make(
       "div", { className: "desk" }, make("div", { className: "side left" }, make("section", {}, make("h2", {}, "Show"), this.sources), this.map.element),
-      grid.element, make("div", { className: "side" }, this.naming.element, this.summary.element),
+      grid.element, make("div", { className: "side" }, this.naming.element, this.summary.element, this.asking.element),
     );
     root.append(this.steps.element, this.progress.alarm, this.desk, this.results.element, this.progress.element);
     store.addEventListener("change", () => this.draw(), { signal });
@@ -65,14 +66,15 @@ export class Label {
   }
 
   draw() {
-    const { entry, step, grid } = this, { skipped } = store.state;
+    const { entry, step, grid } = this, { skipped, disagreements } = store.state;
     if (!step) return;
-    const sources = sourcesHere().filter((one) => one.step === step);
+    const sources = sourcesHere().filter((one) => one.step === step && (one === entry || isListed(one)));
+    const countOf = (one) => (one.flag === "skipped" ? skipped : one.path === "disagreements" && disagreements);
     this.steps.draw(step, !entry || entry === sources[0]);
-    redraw(this.sources, [entry?.name, skipped], () => sources.map((one) => link(
-      one.flag === "skipped" && skipped ? `${one.name} ${number(skipped)}` : one.name, one.href, { title: one.path === "field" ? one.about : worded(one.about), ...(one === entry && { "aria-current": "page" }) },
+    redraw(this.sources, [entry?.name, skipped, disagreements], () => sources.map((one) => link(
+      countOf(one) ? `${one.name} ${number(countOf(one))}` : one.name, one.href, { title: one.path === "field" ? one.about : worded(one.about), ...(one === entry && { "aria-current": "page" }) },
     )));
-    for (const part of [...(entry ? [grid, this.map, this.naming, this.summary] : [this.results]), this.progress, this.questions]) part.draw();
+    for (const part of [...(entry ? [grid, this.map, this.naming, this.summary, this.asking] : [this.results]), this.progress, this.questions]) part.draw();
     this.root.ariaBusy = entry ? grid.isBusy || Boolean(grid.source?.isBusy) : store.isChanging || this.results.shares.isLoading;
   }
 

@@ -16,21 +16,11 @@ const pictures = (images, below) => make(
   "div", { className: "small-pictures", tabIndex: 0 }, ...images.map((one) => make("figure", {}, picture(one), make("figcaption", {}, make("div", {}, one.id), ...below(one)))),
 );
 
-function aboutRestored(file, count, images) {
-  return [
-    heading(`${file} lacks ${counted(count, "answer")} that you gave here`),
-    make("p", {}, "An older copy was put back, or a spreadsheet has saved the version that it had opened. The file stays as it is until you choose."),
-    pictures(images, ({ page, table }) => [make("div", {}, `Page: ${quoted(page)}`), make("div", {}, `File: ${quoted(table)}`)]), rest(count, images),
-    buttons(choice("Add my answers to the file", "restored", { use_page: true }), choice("Use the file as it is", "restored", { use_page: false })),
-    note("The file's other edits are kept either way."),
-  ];
-}
-
 function aboutDisputed(file, count, images) {
   return [
-    heading(`The page and ${file} disagree about ${counted(count, store.state.noun)}`), make("p", {}, "Which is right?"),
-    pictures(images, ({ id, page, table }) => [
-      choice(`Page: ${quoted(page)}`, "settle", { ids: [id], use_page: true }), choice(`File: ${quoted(table)}`, "settle", { ids: [id], use_page: false }),
+    heading(`The page and ${file} disagree about ${counted(count, store.state.noun)}`), make("p", {}, "Which is right? Until you choose, the file holds."),
+    pictures(images, ({ id, page, label }) => [
+      choice(`Page: ${page ? quoted(page) : "unsure"}`, "settle", { ids: [id], use_page: true }), choice(`File: ${quoted(label)}`, "settle", { ids: [id], use_page: false }),
     ]), rest(count, images),
     count > 1 && buttons(choice("The page, for all", "settle", { use_page: true }), choice("The file, for all", "settle", { use_page: false })),
   ];
@@ -47,26 +37,23 @@ function aboutSplit(file, [old, name]) {
 export class Questions {
   content = make("div", { tabIndex: -1, autofocus: true }); // no button gets the focus, or the next Enter would answer unread
   fault = make("p", { className: "wrong", role: "alert" });
-  #images = {};
+  #images = [];
   #asked; // the state for which they were fetched
 
   draw() {
-    const { disputed, restored, split: [split] = [], revision, fault } = store.state, file = store.state.file.split(/[\\/]/).pop();
-    if (fault || store.silence || !(disputed || restored || split)) {
+    const { disputed, split: [split] = [], revision, fault } = store.state, file = store.state.file.split(/[\\/]/).pop();
+    if (fault || store.silence || !(disputed || split)) {
       this.dialog?.close();
       return;
     }
-    if (this.#asked !== String([revision, disputed, restored])) {
-      this.#asked = String([revision, disputed, restored]);
-      store.get("questions").then((images) => {
+    if (this.#asked !== String([revision, disputed])) {
+      this.#asked = String([revision, disputed]);
+      store.get("disputed").then((images) => {
         this.#images = images;
         this.draw();
       }, () => { this.#asked = undefined; });
     }
-    redraw(this.content, [disputed, restored, split, this.#images], () => {
-      if (restored) return aboutRestored(file, restored, this.#images.restored ?? []);
-      return disputed ? aboutDisputed(file, disputed, this.#images.disputed ?? []) : aboutSplit(file, split);
-    });
+    redraw(this.content, [disputed, split, this.#images], () => (disputed ? aboutDisputed(file, disputed, this.#images) : aboutSplit(file, split)));
     redraw(this.fault, store.error, () => [store.error]);
     if (this.dialog?.open) return;
     this.dialog = showDialog({ className: "question", ariaLabel: "A question about the table", oncancel: (event) => event.preventDefault() }, make("div", {}, this.content, this.fault));

@@ -34,6 +34,7 @@ class Store extends EventTarget {
   isChanging = false;
   loading; // the latest load of the grid
   #kept = new Map();
+  #person;
   #turn = 0; // counts the changes, so that no earlier reply replaces their state
   #shown = {}; // the state that the grid has loaded its images for
 
@@ -45,6 +46,23 @@ class Store extends EventTarget {
   set error(words) {
     this.#error = words;
     if (words) this.#saidAt = performance.now();
+  }
+
+  /** The name that was typed in this browser; "" for that of whoever has started the server. */
+  get person() {
+    try {
+      return this.#person ?? localStorage.getItem("person") ?? "";
+    } catch {
+      return "";
+    }
+  }
+
+  set person(name) {
+    this.#person = name;
+    this.#turn += 1;
+    try {
+      localStorage.setItem("person", name);
+    } catch { /* it lasts until the reload */ }
   }
 
   get classes() {
@@ -97,13 +115,13 @@ class Store extends EventTarget {
   }
 
   get(path, query) {
-    return ask(address(path, query));
+    return ask(address(path, query), undefined, { headers: { "x-person": encodeURIComponent(this.person) } });
   }
 
   /** Posts a file, or anything else as JSON. */
   post(path, content = {}, query = {}) {
     const file = content instanceof Blob;
-    const headers = { "content-type": file ? "application/octet-stream" : "application/json", "x-table": this.table };
+    const headers = { "content-type": file ? "application/octet-stream" : "application/json", "x-table": this.table, "x-person": encodeURIComponent(this.person) };
     return ask(address(path, query), undefined, { method: "POST", headers, body: file ? content : JSON.stringify(content) });
   }
 
@@ -164,7 +182,7 @@ class Store extends EventTarget {
       this.silence = "";
       this.#take(state);
       this.#shown = { ...this.state };
-      const labels = isBack || ["revision", "listing", "fault"].some((key) => before[key] !== this.state[key]);
+      const labels = isBack || ["revision", "listing", "fault", "person"].some((key) => before[key] !== this.state[key]);
       if (labels && performance.now() - this.#saidAt > READING) Object.assign(this, { said: "", error: "" });
       if (labels || before.version !== state.version) this.emit("outside", { labels, files: before.listing !== state.listing });
     }
@@ -182,6 +200,7 @@ class Store extends EventTarget {
     const before = this.state;
     this.state = { ...before, ...state };
     this.table ??= state.table;
+    if (before.question && state.question && before.question !== state.question) location.assign(pageAddress("")); // it has its own classes
     if (!this.summary || ["revision", "version", "fault", "classifying", "out"].some((key) => before[key] !== this.state[key])) this.#summarise();
   }
 

@@ -19,14 +19,15 @@ export class Summary {
   element = make("section", { className: "summary", ariaLabel: "Summary" }, this.figures, this.notes);
 
   draw() {
-    const { file, images } = store.state, { notes = [], skipped = [], warnings = [] } = store.summary ?? {}, said = statements();
+    const { file, images, unwritten } = store.state, { notes = [], skipped = [], warnings = [] } = store.summary ?? {}, said = statements();
     redraw(this.figures, [store.labelled, images, said], () => [
       make("h2", {}, `${number(store.labelled)} of ${number(images)} labelled`),
       ...said.map(({ title, figure, reason, caveat }) => make("p", { title: reason }, `${title}: `, make("b", {}, figure), caveat ? `. ${caveat}` : "")),
     ]);
-    redraw(this.notes, [file, notes, skipped, warnings], () => [
+    redraw(this.notes, [file, notes, skipped, warnings, unwritten], () => [
       ...warnings.map((textContent) => make("p", { className: "wrong", textContent })),
-      note(`Each label is saved at once in ${file}.`), ...notes.map(sentence), skippedFiles(skipped),
+      note(unwritten ? `Your answers are saved, but the table lacks the last ones. ${unwritten}` : `Each label is saved at once in ${file}.`),
+      ...notes.map(sentence), skippedFiles(skipped),
     ]);
   }
 }

@@ -4,8 +4,8 @@ import csv
 import io
 import re
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
-from functools import cached_property
+from dataclasses import dataclass, field
+from functools import lru_cache
 from itertools import islice
 
 from stopgrad.data.files.storage import Place, exists, is_folder, stamp_of
@@ -23,18 +23,27 @@ from stopgrad.data.labels.tables.spreadsheet import (
 from stopgrad.data.labels.tables.table_columns import CONFIDENCES, heading
 from stopgrad.data.labels.tables.workbook import read_sheets
 from stopgrad.errors import ReadFailure, UsageError
+from stopgrad.stored.project import FIRST
 
 COLUMNS = ("id", "label", "asked")
+REVISION = "stopgrad_revision"
+"""The column in which each row that stopgrad writes names the revision of its project."""
+_REVISION = heading(REVISION)
 OF_MAPS = {".geojson", ".gpkg", ".shp", ".tif", ".tiff"}  # they may be too large to look into
 
 
 @dataclass
 class Sheet:
-    """The ``cells`` by line, with the headings in line ``top``. Only text has a ``separator``."""
+    """The ``cells`` by line, with the headings in line ``top``. Only text has a ``separator``.
+
+    The columns "label" and "asked" are those of its ``question``, such as ``divides`` and ``divides_asked``.
+    """
 
     cells: list[list[str]]
     top: int = 0
     separator: str | None = ","
+    question: str = FIRST
+    _rows: dict[int, dict[str, str]] | None = field(default=None, compare=False, repr=False)
 
     @classmethod
     def read(cls, place: Place) -> "Sheet | None":
@@ -71,45 +80,100 @@ class Sheet:
             lines.append(cells)
         return None if (top := _top(lines)) is None else cls(lines, top, None)
 
-    @cached_property
+    @property
     def headings(self) -> list[str]:
         """The names of the columns, without case and punctuation."""
-        return [heading(cell) for cell in self.cells[self.top]]
+        return _headings(tuple(self.cells[self.top]))
 
-    def body(self) -> dict[int, dict[str, str]]:
+    @property
+    def questions(self) -> list[str]:
+        """The headings of the columns of labels."""
+        return _questions(self.headings)
+
+    @property
+    def first_question(self) -> str:
+        """The one that is read unless another is named."""
+        return FIRST if FIRST in self.headings else self.questions[0]
+
+    @property
+    def has_asked(self) -> bool:
+        """Whether it says how the answers to its question were asked for."""
+        return asked_of(self.question) in self.headings
+
+    def title(self, question: str) -> str:
+        """Return the heading of a question as it is written."""
+        return (
+            clean(self.cells[self.top][self.headings.index(question)])
+            if question in self.headings
+            else question
+        )
+
+    def rows(self) -> dict[int, dict[str, str]]:
         """Return the cells by heading of each line with an id or a label; `UsageError` for a broken one."""
-        body, empty = {}, dict.fromkeys(COLUMNS, "")
+        if self._rows is not None:
+            return self._rows
+        rows, headings, first = {}, self.headings, next(iter(self.questions), FIRST)
+        empty, asked = dict.fromkeys(("id", first, asked_of(first)), ""), asked_of(first)
         for at, cells in enumerate(self.cells):
-            named = empty | dict(zip(self.headings, map(clean, cells), strict=False))
-            said = named["id"] + named["label"]
+            named = empty | dict(zip(headings, map(clean, cells), strict=False))
+            said = named["id"] + named[first]
             # sorting may have moved the headings down
-            is_title = at < self.top and not (named["label"] or named["asked"])
-            is_header = at == self.top or said.lower() == "idlabel"  # also of tables that were joined
+            is_title = at < self.top and not (named[first] or named[asked] or named.get(_REVISION))
+            is_header = at == self.top or said.lower() == f"id{first}"  # also of tables that were joined
             if is_title or is_header or not said:
                 continue
-            if any(map(clean, cells[len(self.headings) :])):
+            if len(cells) > len(headings) and any(map(clean, cells[len(headings) :])):
                 raise UsageError(
                     f"line {at + 1}: more cells than headings; put text with a separator in quotes"
                 )
             is_name = (self.separator or ",") not in named["id"]  # an open quotation would take in separators
-            if "\r" in said or "\n" in (named["label"] if is_name else said):
+            if "\r" in said or "\n" in (named[first] if is_name else said):
                 raise UsageError(f"line {at + 1}: a cell has a line break; is a quotation mark missing?")
-            body[at] = named
-        return body
+            rows[at] = named
+        self._rows = rows
+        return rows
+
+    def body(self) -> dict[int, dict[str, str]]:
+        """Return the `rows` with the cells of its question under "label" and "asked"."""
+        if self.question == FIRST and FIRST in self.headings:
+            return self.rows()
+        label, asked = self.question, asked_of(self.question)
+        return {
+            at: own | {"label": own.get(label, ""), "asked": own.get(asked, "")}
+            for at, own in self.rows().items()
+        }
+
+    def marks(self) -> dict[str, str]:
+        """Return the `REVISION` of each id that has one."""
+        return {own["id"]: own[_REVISION] for own in self.rows().values() if own.get(_REVISION)}
 
     def get(self, at: int, column: str) -> str:
-        """Return a cell; "" if there is none."""
+        """Return a cell by its heading; "" if there is none."""
         return clean(dict(zip(self.headings, self.cells[at], strict=False)).get(column, ""))
 
     def put(self, at: int, column: str, value: str) -> None:
         """Set a cell, and add its column if there is none."""
-        if column not in self.headings:
-            self.headings.append(column)
-            self.cells[self.top].append(column)
-        cells = self.cells[at]
+        place, cells = self.add_column(column), self.cells[at]
         cells += [""] * (len(self.headings) - len(cells))
-        if self.get(at, column) != value:
-            cells[self.headings.index(column)] = as_text(value)
+        if clean(cells[place]) != value:
+            cells[place], self._rows = as_text(value), None
+
+    def add_column(self, title: str) -> int:
+        """Return the place of a column, which is added before the `REVISION` if there is none."""
+        if (name := heading(title)) not in self.headings:
+            top = self.cells[self.top]
+            place = len(top) - (self.headings[-1] == _REVISION)
+            for cells in self.cells if place < len(top) else ():
+                if len(cells) > place and cells is not top:
+                    cells.insert(place, "")
+            top.insert(place, title)
+            self._rows = None
+        return self.headings.index(name)
+
+    def add_question(self, title: str) -> None:
+        """Add those of the two columns of a question that are missing."""
+        self.add_column(title)
+        self.add_column("asked" if heading(title) == FIRST else f"{self.title(heading(title))}_asked")
 
     def add_line(self, key: str) -> int:
         """Add a line for an image, and return its place."""
@@ -119,9 +183,26 @@ class Sheet:
 
     def drop_bare(self, lines: Iterable[int]) -> None:
         """Remove those of some lines that hold nothing but an id."""
-        bare = {at for at in lines if sum(map(bool, self.cells[at])) == 1}
-        self.top -= sum(at < self.top for at in bare)
-        self.cells = [cells for at, cells in enumerate(self.cells) if at not in bare]
+        bare = {at for at in lines if sum(map(bool, self.cells[at])) == 1 + bool(self.get(at, _REVISION))}
+        if bare:
+            self.top -= sum(at < self.top for at in bare)
+            self.cells, self._rows = [cells for at, cells in enumerate(self.cells) if at not in bare], None
+
+    def mark(self, revision: str) -> None:
+        """Name the revision in each line of an image."""
+        above = {at for at in self.rows() if at < self.top} if self.top else ()
+        place, key, width = self.add_column(REVISION), self.headings.index("id"), len(self.headings)
+        for at, cells in enumerate(self.cells):
+            if (at > self.top or at in above) and len(cells) > key and cells[key]:
+                if len(cells) < width:
+                    cells += [""] * (width - len(cells))
+                cells[place] = revision
+        self._rows = None
+
+
+def asked_of(question: str) -> str:
+    """Return the heading of the column that says how the answers to a question were asked for."""
+    return "asked" if question == FIRST else f"{question}asked"
 
 
 def is_new(place: Place) -> bool:
@@ -145,10 +226,21 @@ def csv_text(rows: Iterable[Sequence[object]], separator: str = ",") -> str:
     return text if text.isascii() else f"\ufeff{text}"
 
 
+@lru_cache(maxsize=16)
+def _headings(titles: tuple[str, ...]) -> list[str]:
+    return list(map(heading, titles))
+
+
+def _questions(headings: list[str]) -> list[str]:
+    return [name for name in headings if name == FIRST or (name and asked_of(name) in headings)]
+
+
 def _top(lines: Iterable[list[str]]) -> int | None:
     """Return the place of the headings."""
     for at, cells in enumerate(islice(lines, TITLES)):
         headings = list(map(heading, cells))
+        if headings.count("id") == 1 and "label" not in headings and _questions(headings):
+            return at
         if headings.count("id") == headings.count("label") == 1:
             # Label Studio's ids number its tasks, and labels with a confidence may be predictions
             is_doubtful = not CONFIDENCES.isdisjoint(headings) and not {"asked", "class"} & {*headings}

@@ -40,7 +40,15 @@ OBJECT_IDS = ("object", "objectid", "objectnumber", "cellid", "cellnumber", "ins
 ONLY_SAMPLES = "only samples"
 """As ``data.batch``, it lets a table without labels be read for the columns that name samples."""
 _FOLDERS = {"folder", "foldername", "subfolder", "dir", "directory", "relativepath", "path", "pathname"}
-_BOOKKEEPING = {"asked", "annotationid", "annotator", "createdat", "updatedat", "leadtime"}
+_BOOKKEEPING = {
+    "asked",
+    "stopgradrevision",
+    "annotationid",
+    "annotator",
+    "createdat",
+    "updatedat",
+    "leadtime",
+}
 """Columns that `stopgrad label` and Label Studio add."""
 CONFIDENCES = frozenset({"confidence", "conf", "probability", "prob", "proba"})
 _OF_REVIEW = {"answer", "status", "state", "review", "source", "origin", "annotator", "by"}
@@ -498,7 +506,7 @@ class _SearchWithNames(_RoleSearch):
             return
         asked, is_new = self.settings.labels is not None, self.settings.options.more_columns
         left = (self.left() or self.free()) if is_new else self.free()
-        left = [at for at in left if self.keys[at] != "asked"]
+        left = [at for at in left if self.keys[at] not in ("asked", "stopgradrevision")]
         if is_new and "choice" in self.keys:  # Label Studio's name for it
             left = [self.keys.index("choice")]
         if self.positions and "classification" in self.keys:  # QuPath's

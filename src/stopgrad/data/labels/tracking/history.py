@@ -1,40 +1,74 @@
-"""What is known about a table beyond its cells. It lies in the hidden folder ``.TABLE.stopgrad``.
+"""What the store of a project says about one question, in a form that can be changed and added to it again.
 
 A *key* is the text by which a line of the table names its image.
 """
 
-import json
-import os
-import re
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Set
-from contextlib import AbstractContextManager, contextmanager
-from dataclasses import dataclass, field
-from functools import lru_cache
-from itertools import islice
+from collections.abc import Collection, Iterable, Mapping, Set
+from contextlib import suppress
+from copy import deepcopy
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
 
-from stopgrad._utils.files import write_text
-from stopgrad._utils.locks import file_lock
+from stopgrad._utils.files import link_or_copy
 from stopgrad.data.labels.tracking.choices import Choices
 from stopgrad.data.labels.tracking.content import Fingerprint, Status
 from stopgrad.errors import UsageError
-from stopgrad.migrations.histories import complete_confirmed, complete_record
-from stopgrad.stored.answers import Entry
-from stopgrad.stored.formats import CONFIRMED, KEY, RECORD, Format
+from stopgrad.migrations.projects import has_old_files, take_over_files
+from stopgrad.stored import project
+from stopgrad.stored.answers import SignedEntry
+from stopgrad.stored.project import CHOICE, FIRST, IMAGES, NAMES, READING, Changes, ProjectStore
 
-_RECORD, _CONFIRMED = "record.json", "confirmed.json"
-AUDIT_FILE = "audit.npz"
-LOTS = "lots.npz"
-"""The file of the table's random sample."""
 KEYS = 10
 """Number of classes that have a key in the page."""
-_PART = 1000
-"""Number of keys that are encoded together."""
-_NUMBER = re.compile(r"[-+.,\d]+(?:[eE][-+]?\d+)?")
-Step = dict[str, list[str]]
-"""One save of the page: for each key its label and ``asked`` before, and then both after."""
+_KINDS = {
+    "answers": project.LABEL,
+    "labels": project.READ,
+    "disputed": project.DISPUTED,
+    "seconds": project.SECOND,
+    "ruled_out": project.RULED_OUT,
+    "passed": project.PASSED,
+}
+BESIDE_TABLE = (project.DISPUTED, project.SECOND, project.RULED_OUT, project.PASSED)
+"""The kinds whose keys need no line."""
+
+
+def store_in(folder: Path) -> ProjectStore:
+    """Return the store of a hidden folder, which is not read yet."""
+    types: dict[str, Any] = dict.fromkeys(
+        (project.LABEL, project.SECOND, project.DISPUTED, project.COPY), SignedEntry._make
+    )
+    types[IMAGES[1]] = lambda plain: Fingerprint(plain[0], Status(*plain[1]), *plain[2:])
+    return ProjectStore(folder, types, take_over_files)
+
+
+def is_known(store: ProjectStore, marks: Collection[str]) -> bool:
+    """Whether a store has the history of a table that names these revisions."""
+    return any(map(store.number_of, marks)) or store.now(project.INPUTS).get("copy of") in marks
+
+
+def find_store(store: ProjectStore, marks: Collection[str], with_files: bool) -> None:
+    """Go on from a store beside this one that knows a table's revisions, as after "Save as".
+
+    A store with a person's steps of its own stays as it is.
+    """
+    for folder in sorted(set(store.folder.parent.glob(".*.stopgrad")) - {store.folder}):
+        with suppress(UsageError, OSError):  # a damaged store is reported to those who use its table
+            (other := store_in(folder)).refresh()
+            if not (numbers := list(filter(None, map(other.number_of, marks)))):
+                continue
+            if all(other.number_of(one.mark) for one in store.revisions if one.person):
+                for file in [*folder.glob("outlines-*.npz"), *folder.glob("*.safetensors")] * with_files:
+                    with suppress(OSError):
+                        link_or_copy(file, store.folder / file.name)
+                store.go_on_from(other, max(numbers))
+                return
+
+
+def has_store(folder: Path) -> bool:
+    """Whether a hidden folder says anything about its table."""
+    return (folder / project.FILE).is_file() or has_old_files(folder)
 
 
 @dataclass
@@ -67,11 +101,13 @@ class History:
     Attributes:
         images: the image that it stands for.
         names: the id that this image had at first.
-        labels: its label at the last reading.
+        answers: its two cells.
+        labels: what its label meant at the last reading.
         unclear: the keys that were answered after their names had passed to other images.
-        confirmed: what the page has saved. An editor may write an old copy over the table.
-        steps: the saves of the page in their order; None if they were not recorded.
-        disputed: the page's answer, where an editor has changed the same row. The table holds meanwhile.
+        disputed: the page's answer, where an editor has changed the same cell. The table holds meanwhile.
+        seconds: the other answer, where two people have given different ones in the page.
+        ruled_out: the classes that its image does not have.
+        passed: those for which the person has passed it over.
         class_order: the classes in the order of the page's keyboard shortcuts, also those without labels.
         choices: those for the shares; None until the user has made any.
         renamed: the new name of each class that the page or an editor has renamed while the other gave the
@@ -79,13 +115,16 @@ class History:
         earlier_classes: those that were read in the table before doubt was an answer. They stay classes.
     """
 
+    question: str = FIRST
     images: dict[str, Fingerprint] = field(default_factory=dict)
     names: dict[str, str] = field(default_factory=dict)
+    answers: dict[str, SignedEntry] = field(default_factory=dict)
     labels: dict[str, str] = field(default_factory=dict)
     unclear: set[str] = field(default_factory=set)
-    confirmed: dict[str, Entry] = field(default_factory=dict)
-    steps: list[Step] | None = field(default_factory=list)
-    disputed: dict[str, Entry] = field(default_factory=dict)
+    disputed: dict[str, SignedEntry] = field(default_factory=dict)
+    seconds: dict[str, SignedEntry] = field(default_factory=dict)
+    ruled_out: dict[str, list[str]] = field(default_factory=dict)
+    passed: dict[str, list[str]] = field(default_factory=dict)
     origin: Origin = field(default_factory=Origin)
     class_order: list[str] = field(default_factory=list)
     choices: Choices | None = None
@@ -95,26 +134,57 @@ class History:
     @classmethod
     def read(cls, folder: Path) -> "History":
         """Read a hidden folder, which need not exist; `UsageError` if a file is damaged or too new."""
-        history = cls()
-        if (folder / _RECORD).is_file():
-            with _opened(folder / _RECORD, RECORD) as stored:
-                content = complete_record(stored)
-                for key, (name, status, *hashes) in content["images"].items():
-                    history.images[key] = Fingerprint(name, Status(*status), *hashes)
-                history.names, history.labels = dict(content["names"]), dict(content["labels"])
-                history.unclear, history.origin = set(content["unclear"]), Origin(**content["origin"])
-                history.class_order = list(content["class_order"])
-                history.choices = Choices(**content["choices"]) if "choices" in content else None
-                history.renamed = dict(content.get("renamed", {}))
-                earlier = content["earlier_classes"]
-                history.earlier_classes = {name for name in earlier if not _NUMBER.fullmatch(name)}
-        if (folder / _CONFIRMED).is_file():
-            with _opened(folder / _CONFIRMED, CONFIRMED) as stored:
-                content = complete_confirmed(stored)
-                history.confirmed = {key: Entry(*entry) for key, entry in content["labels"].items()}
-                history.disputed = {key: Entry(*entry) for key, entry in content["disputed"].items()}
-                history.steps = content["steps"]
-        return history
+        (store := store_in(folder)).refresh()
+        return cls.of(store, FIRST)
+
+    @classmethod
+    def of(cls, store: ProjectStore, question: str) -> "History":
+        """Return what a store says now."""
+        chosen, reading = (deepcopy(dict(store.now((question, kind)))) for kind in (CHOICE, READING))
+        by_key: dict[str, Any] = {name: dict(store.now((question, kind))) for name, kind in _KINDS.items()}
+        return cls(
+            question,
+            images=dict(store.now(IMAGES)),
+            names={key: key for key in store.now(IMAGES)} | dict(store.now(NAMES)),
+            unclear=set(reading.get("unclear", ())),
+            origin=Origin(**reading.get("origin", {})),
+            class_order=chosen.get("order", []),
+            choices=Choices(**chosen["shares"]) if "shares" in chosen else None,
+            renamed=reading.get("renamed", {}),
+            earlier_classes=set(reading.get("earlier_classes", ())),
+            **by_key,
+        )
+
+    def changes(self, store: ProjectStore) -> Changes:
+        """Return the entries after which a store says the same."""
+        chosen = {"order": list(self.class_order), "shares": self.choices and asdict(self.choices)}
+        reading = {
+            "origin": self.origin != Origin() and asdict(self.origin),
+            "unclear": sorted(self.unclear),
+            "renamed": dict(self.renamed),
+            "earlier_classes": sorted(self.earlier_classes),
+        }
+        wanted: Changes = {
+            IMAGES: self.images,
+            NAMES: {key: name for key, name in self.names.items() if name != key},
+            (self.question, CHOICE): {name: value for name, value in chosen.items() if value},
+            (self.question, READING): {name: value for name, value in reading.items() if value},
+            **{(self.question, kind): getattr(self, name) for name, kind in _KINDS.items()},
+        }
+        return {
+            topic: dict.fromkeys(store.now(topic)) | values
+            for topic, values in wanted.items()
+            if values != store.now(topic)
+        }
+
+    @property
+    def named_in_page(self) -> set[str]:
+        """The labels that were given in the page, and still hold."""
+        return {answer.label for answer in self.answers.values() if answer.by} - {""}
+
+    def is_confirmed(self, key: str) -> bool:
+        """Whether the answer of a key was given in the page."""
+        return key in self.answers and bool(self.answers[key].by)
 
     def bind(self, key: str, image: Fingerprint | None) -> None:
         """Make a key stand for an image, if that can be recognised."""
@@ -124,21 +194,18 @@ class History:
 
     def forget(self, keys: Set[str]) -> None:
         """Free keys for whichever images have these names."""
-        for known in (self.images, self.names, self.labels, self.confirmed, self.disputed):
+        for known in (
+            self.images,
+            self.names,
+            self.labels,
+            self.disputed,
+            self.seconds,
+            self.ruled_out,
+            self.passed,
+        ):
             for key in keys:
                 known.pop(key, None)
         self.unclear -= keys
-
-    def forget_steps(self, keys: Set[str]) -> None:
-        """Take keys out of the ``steps``, so that the table alone says what they have."""
-        if keys and self.steps:
-            kept = ({key: both for key, both in step.items() if key not in keys} for step in self.steps)
-            self.steps = list(filter(None, kept))
-
-    def answers(self) -> dict[str, Entry]:
-        """Return what the table should have for each key that the page has answered, skipped or emptied."""
-        last = {key: both for step in self.steps or () for key, both in step.items()}
-        return {key: Entry("", both[3]) for key, both in last.items() if not both[2]} | self.confirmed
 
     def ordered(self, classes: Iterable[str], begun: Iterable[str] = ()) -> list[str]:
         """Return the ``class_order``, or else one that was ``begun`` elsewhere, with all of these classes.
@@ -175,71 +242,3 @@ class History:
                 if len(set(names)) == 1 and (len(names) > 1 or names[0] not in before.values()):
                     self.renamed[old] = names[0]
         self.renamed = {old: new for old, new in self.renamed.items() if {old, new} <= classes}
-
-    def save(self, folder: Path) -> None:
-        """Write all but the confirmed labels."""
-        content = {
-            "origin": vars(self.origin),
-            "images": self.images,
-            "names": self.names,
-            "labels": self.labels,
-            "unclear": sorted(self.unclear),
-            "class_order": self.class_order,
-            "earlier_classes": sorted(self.earlier_classes),
-            **({"choices": vars(self.choices)} if self.choices else {}),
-            **({"renamed": self.renamed} if self.renamed else {}),
-        }
-        _write(folder / _RECORD, RECORD.stamped(content))
-
-    def save_confirmed(self, folder: Path) -> None:
-        """Write the confirmed labels, with their steps and disputes."""
-        if self.confirmed or self.steps or (folder / _CONFIRMED).exists():
-            content = {"labels": self.confirmed, "disputed": self.disputed, "steps": self.steps}
-            _write(folder / _CONFIRMED, CONFIRMED.stamped(content))
-
-
-def files_in(folder: Path) -> list[Path]:
-    """Return the files of a `History`."""
-    return [folder / _RECORD, folder / _CONFIRMED]
-
-
-def folder_beside(table: Path) -> Path:
-    """Return the hidden folder of a table."""
-    real = Path(os.path.realpath(table))
-    return real.with_name(f".{real.name}.stopgrad")
-
-
-def locked(folder: Path) -> AbstractContextManager[bool]:
-    """Return a context in which no other process of ours changes a table or its history."""
-    return file_lock(folder / "lock")
-
-
-@contextmanager
-def _opened(file: Path, kind: Format) -> Iterator[dict[str, Any]]:
-    try:
-        content = json.loads(file.read_bytes())
-        kind.check(content[KEY], file)
-        yield content
-    except UsageError:
-        raise
-    except (ValueError, KeyError, TypeError, AttributeError) as error:
-        raise UsageError(f"{file}: damaged; delete it, your labels are in the table") from error
-
-
-def _write(file: Path, content: dict[str, Any]) -> None:
-    text = "{" + ", ".join(f"{json.dumps(name)}: {_encoded(one)}" for name, one in content.items()) + "}"
-    if not file.is_file() or file.read_bytes() != text.encode():
-        write_text(file, text)
-
-
-def _encoded(value: object) -> str:
-    """Do `json.dumps`. A save adds only a few keys, so the text of the others is mostly known already."""
-    if not isinstance(value, dict) or len(value) < _PART:
-        return json.dumps(value)
-    pairs = iter(value.items())
-    return "{" + ", ".join(map(_encoded_part, iter(lambda: tuple(islice(pairs, _PART)), ()))) + "}"
-
-
-@lru_cache(maxsize=256)
-def _encoded_part(pairs: tuple[tuple[str, object], ...]) -> str:
-    return json.dumps(dict(pairs))[1:-1]

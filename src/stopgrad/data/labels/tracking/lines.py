@@ -15,9 +15,9 @@ from stopgrad.data.labels.interpreter import LabelTable, Rows, grade_of, interpr
 from stopgrad.data.labels.samples import level_columns
 from stopgrad.data.labels.second_answers import second_column
 from stopgrad.data.labels.shapes.shape_labels import POLYGON
-from stopgrad.data.labels.tables.sheet import Sheet, as_text
+from stopgrad.data.labels.tables.sheet import REVISION, Sheet, as_text, asked_of
 from stopgrad.data.labels.tables.spreadsheet import GivenTable, clean
-from stopgrad.data.labels.tables.table_columns import HEADINGS, heading
+from stopgrad.data.labels.tables.table_columns import CONFIDENCES, HEADINGS, heading
 from stopgrad.data.labels.tracking.content import Contents
 from stopgrad.data.labels.tracking.history import History
 from stopgrad.data.labels.typed import class_key
@@ -27,6 +27,7 @@ from stopgrad.data.tiles.store import Tiles
 from stopgrad.data.usual_names import some
 from stopgrad.errors import UsageError
 from stopgrad.stored.answers import ASKED, SKIPPED
+from stopgrad.stored.project import FIRST
 
 
 class Line(NamedTuple):
@@ -74,20 +75,22 @@ def of_sheet(
     if wrong := [at for at in body if asked[at] not in ASKED]:
         raise UsageError(f"line {wrong[0] + 1}: 'asked' must be empty or one of {', '.join(ASKED[1:])}")
     kind: str = settings.label_kind
+    named = history.named_in_page
     if kind == "auto":  # the page names classes, even if it calls one 0.5
-        kind = "classes" if history.confirmed else history.origin.kind
+        kind = "classes" if named else history.origin.kind
     headings = {
         "label": "label",
         "group": group_column(sheet, settings, history),
         "batch": settings.batch_column and heading(settings.batch_column),
         "split": next((one for one in HEADINGS["split"] if one in sheet.headings), None),
     }
-    headings["second"] = _second_heading(sheet, body, {"id", "asked", *headings.values()})
+    ours = {"id", heading(REVISION), *sheet.questions, *map(asked_of, sheet.questions)}
+    headings["second"] = _second_heading(sheet, {*ours, *headings.values()})
     cells = {role: [own.get(name, "") for own in body.values()] for role, name in headings.items() if name}
     if headings["split"] not in (None, "split"):  # a column such as "set" may hold anything
         splits = meanings("split", set(cells["split"]))
         cells["split"] = [cell if cell in splits else "" for cell in cells["split"]]
-    known = {*classes, *(entry.label for entry in history.confirmed.values()), *history.origin.classes}
+    known = [*named, *history.origin.classes, *classes]
     rows = Rows(
         list(body),
         cells,
@@ -96,8 +99,10 @@ def of_sheet(
         lines=[at + 1 for at in body],
     )
     table = interpret(rows, kind, lists=False, one_meaning=settings.options.one_meaning, typed=settings)
-    table.title = history.origin.question or "label"
-    names, lines = _names({at: own["id"] for at, own in body.items()}, contents, history), []
+    table.title = history.origin.question or (
+        "label" if sheet.question == FIRST else sheet.title(sheet.question)
+    )
+    names, lines = names_of({at: own["id"] for at, own in body.items()}, contents, history), []
     for at, own in body.items():
         line = _line(table, at, own["id"], names[at])
         label = line.label if line.value is None else own["label"]
@@ -108,14 +113,16 @@ def of_sheet(
     return Lines(table, lines, names)
 
 
-def _second_heading(
-    sheet: Sheet, body: Mapping[int, Mapping[str, str]], taken: Collection[object]
-) -> str | None:
+def _second_heading(sheet: Sheet, taken: Collection[object]) -> str | None:
     names, levels = sheet.headings, level_columns(sheet.headings).values()
-    if not (free := [at for at, name in enumerate(names) if name not in taken and at not in levels]):
+    free = [at for at, name in enumerate(names) if name not in taken and at not in levels]
+    if sheet.question != FIRST:  # a column such as label_2 is about the first question
+        free = [at for at in free if names[at].startswith(sheet.question)]
+    if not free or sheet.question not in names:
         return None
-    cells = [[own.get(name, "") for own in body.values()] for name in names]
-    found = second_column(sheet.cells[sheet.top], cells, names.index("label"), free)
+    cells = [[own.get(name, "") for own in sheet.rows().values()] for name in names]
+    titles = sheet.cells[sheet.top] if sheet.question == FIRST else [f"label_{name}" for name in names]
+    found = second_column(titles, cells, names.index(sheet.question), free)
     return None if found is None else names[found]
 
 
@@ -160,6 +167,15 @@ def group_column(sheet: Sheet, settings: DataSettings, history: History) -> str 
     return None
 
 
+def check_question(title: str) -> None:
+    """Raise `UsageError` unless a column with this heading would be read as labels."""
+    name, taken = heading(title), {*HEADINGS["image"], *HEADINGS["group"], *HEADINGS["split"], *CONFIDENCES}
+    if not re.fullmatch(r"[^\W_][\w ?-]{0,39}", title):
+        raise UsageError("Name the question with one or two words, such as 'divides'.")
+    if name in (*taken, heading(REVISION), "annotationid") or name.endswith("asked") or level_columns([name]):
+        raise UsageError(f"A table would not read the column '{title}' as labels; choose another name.")
+
+
 def class_name(typed: str, classes: Collection[str]) -> str:
     """Return the class that a user means; `UsageError` if a new name would not read back unchanged."""
     name = unicodedata.normalize("NFC", " ".join(typed.split()))
@@ -176,7 +192,7 @@ def class_name(typed: str, classes: Collection[str]) -> str:
     return name
 
 
-def _names(keys: Mapping[int, str], contents: Contents, history: History) -> dict[int, str]:
+def names_of(keys: Mapping[int, str], contents: Contents, history: History) -> dict[int, str]:
     """Return the id that each key stands for. Exact and known names, which are the rule, need no search."""
     names = dict(keys)
     if contents.objects is not None:

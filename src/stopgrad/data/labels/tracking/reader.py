@@ -8,12 +8,13 @@ from pathlib import Path
 from stopgrad.data.assemble import Found, build_parts
 from stopgrad.data.files.storage import Place, place_of
 from stopgrad.data.labels.interpreter import LabelTable
-from stopgrad.data.labels.tables.sheet import Sheet
+from stopgrad.data.labels.tables.sheet import Sheet, asked_of
 from stopgrad.data.labels.tracking.content import Contents
-from stopgrad.data.labels.tracking.history import History, files_in, folder_beside
+from stopgrad.data.labels.tracking.history import History, has_store
 from stopgrad.data.labels.tracking.table import Said, Scope, Table
 from stopgrad.data.settings import DataSettings
 from stopgrad.errors import UsageError
+from stopgrad.stored.project import folder_beside
 from stopgrad.stored.run import RunFolder
 
 
@@ -27,7 +28,7 @@ def read_by_content(
     if not isinstance(place, Path) or not place.is_file():
         return None
     hidden, kept = folder_beside(place), settings.opened.splits
-    has_history = any(file.is_file() for file in files_in(hidden))
+    has_history = has_store(hidden)
     splits = None if kept is None or settings.opened.exactly else kept.file
     has_answers = settings.options.one_meaning and _has_answers(place, settings)
     if not has_history and not has_answers and splits is None:
@@ -53,7 +54,7 @@ def _has_answers(place: Path, settings: DataSettings) -> bool:
     """Whether a table has the column ``asked``, as the page and --suggest write it."""
     with suppress(UsageError):  # reading the table says what is wrong, with its name
         sheet = Sheet.read(place)
-        return sheet is not None and "asked" in sheet.headings
+        return sheet is not None and any(asked_of(one) in sheet.headings for one in sheet.questions)
     return False
 
 
@@ -67,11 +68,6 @@ def _placed(said: Said, contents: Contents) -> LabelTable:
     lines += [(line, row) for row, own in said.placed.lines.items() for line in reversed(own)]
     table = said.table.moved([(line.row, contents.part.row(row)) for line, row in lines])
     labelled = said.table.moved([(line.row, contents.part.row(row)) for line, row in lines if line.label])
-    for row, entry in (said.restored or {}).items():
-        if entry.label:
-            labelled.columns["label"][contents.part.row(row)] = entry.label
-        else:
-            labelled.columns["label"].pop(contents.part.row(row), None)
     columns = {role: column for role, column in table.columns.items() if column and role != "label"}
     if said.classes or any(line.label for line in said.placed.replaced):
         columns["label"] = labelled.columns["label"]  # even if it is empty, subfolders do not stand in

@@ -12,7 +12,8 @@ const WHY = {
 
 /** Returns the heading and the advice for an image that is shown alone. */
 export function aboutAlone({ asked, is_again: isAgain }) {
-  const heading = store.state.tiled ? "What is in the frame?" : "What is this?";
+  const { tiled, question, questions } = store.state, isNamed = question && (question !== "label" || questions.length > 1);
+  const heading = (isNamed ? `${question}: ` : "") + (tiled ? "What is in the frame?" : "What is this?");
   if (!store.classes.length) return [heading, "Type a name for its class, and press Enter twice. After that, the class has a key."];
   if (isAgain) return [heading, "You had labelled an object here, but the new segmentation has split or merged it."];
   return [heading, store.classes.length === 1 ? "Press its key for the same class, or type the name of another one." : WHY[asked]];

@@ -31,7 +31,26 @@ export class Latest extends Source {
   }
 
   describe({ images }) {
-    return ["Your latest answers", images.length ? "The last one comes first. To correct one, select it and give it its class." : "There are none since the command was started."];
+    return ["Your latest answers", images.length ? "The last one comes first. To correct one, select it and give it its class." : "You have given none yet."];
+  }
+}
+
+export class Disagreements extends Source {
+  hasCaptions = true;
+  settles = true;
+
+  async find(start) {
+    const images = await store.get("disagreements");
+    return pageOf(images, start);
+  }
+
+  describe({ total }) {
+    if (!total) return ["Nobody disagrees", "An image is listed here once two people have given it different labels."];
+    return [`Two people disagree about ${counted(total, store.state.noun)}`, "The first answer holds meanwhile. Select an image, and give it the class that you agree on."];
+  }
+
+  caption({ answers }) {
+    return answers.map(([person, label]) => `${person || "table"}: ${label}`).join(" · ");
   }
 }
 

@@ -1,7 +1,7 @@
 // All ways to fill the grid, each with its step and its address.
 import { pageAddress, store } from "../store.js";
 import { Chosen, Directed, Random, Unsure } from "./alone.js";
-import { Duplicates, Latest, MapPart, Poor } from "./browsing.js";
+import { Disagreements, Duplicates, Latest, MapPart, Poor } from "./browsing.js";
 import { Checking } from "./checking.js";
 import { Labelled, Likely, More, Predicted } from "./classes.js";
 import { Field } from "./field.js";
@@ -20,6 +20,7 @@ const SOURCES = [
   ["label", "Random", Random, "", "Random images, which measure the accuracy on new ones", "random"],
   ["label", "Unsure", Unsure, "", "The images that you were unsure about", "skipped"],
   ["label", "Latest", Latest, "latest", "The images that you have answered last"],
+  ["label", "Disagreements", Disagreements, "disagreements", "The images to which two people have given different labels"],
   ["check", "Likely errors and audit", Checking, "check", "The way to a stated accuracy"],
   ["check", "Your labels", Labelled, "review", "The images that you have given a class"],
   ["check", "Predictions", Predicted, "review", "The images that the classifier gives a class", "predicted"],
@@ -28,6 +29,9 @@ const SOURCES = [
 
 /** Returns those that suit these images. */
 export const sourcesHere = () => SOURCES.filter(({ Kind }) => Kind !== Field || store.state.noun === "object");
+
+/** Returns whether a source is listed while another one is shown. */
+export const isListed = ({ Kind }) => Kind !== Disagreements || store.state.disagreements > 0;
 
 /** Returns the entry of an address; the first one for any unknown address. */
 export function sourceAt(path, query) {

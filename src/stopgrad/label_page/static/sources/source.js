@@ -23,6 +23,7 @@ export class Source {
   controls = []; // elements above the grid
   panel = []; // elements in its place while it is empty
   hasCaptions = false;
+  settles = false; // whether an answer ends a disagreement between two people
   isBusy = false; // with more than `find`
 
   /** `grid` has the `selection` on the screen, and `go` to show this source with another query. */
