@@ -164,6 +164,104 @@ def test_the_ledger_comes_with_the_package_and_keeps_the_place_in_its_list(way, 
     expect(link).to_be_in_viewport()
 
 
+@pytest.mark.parametrize(("query", "words"), [
+    ("centring=0.3&decorrelation=3", "The vectors use 4 of 4 directions"),
+    ("decorrelation=2", "Without de-correlation, they collapse"),
+])  # fmt: skip
+def test_decorrelation_spreads_the_vectors(query, words, page):
+    page.goto(f"/dynamics/centre?{query}")
+    expect(page.locator(".regime")).to_contain_text(words)
+    page.wait_for_selector(PLOT)
+    assert page.evaluate("() => document.querySelector('.plot').data[1].y.at(-1)") > 0.8
+
+
+def test_the_plane_widens_with_the_slider_until_the_kept_feature_is_in_it(page):
+    page.goto("/dynamics/mode")
+    page.wait_for_selector(PLOT)
+    set_slider(page, "α_p, predictor's learning rate over the encoder's", 0.1)
+    expect(page.locator(".regime")).to_contain_text("s to 3.893")
+    page.wait_for_function("() => document.querySelector('.plot')._fullLayout.yaxis.range[1] > 3.893")
+
+
+def test_a_start_that_keeps_its_feature_is_not_in_the_red_area(page):
+    page.goto("/dynamics/mode?fixed_tau=off&p0=0.6&s0=0.02")
+    expect(page.locator(".regime")).to_contain_text("This start keeps a feature")
+    page.wait_for_selector(".plot .hm image")
+    shaded = """() => {
+        const { x, y, z } = document.querySelector('.plot').calcdata[0][0];
+        return z[y.findLastIndex((edge) => edge <= 0.02)][x.findLastIndex((edge) => edge <= 0.6)];
+    }"""
+    assert page.evaluate(shaded) == 0
+
+
+def test_a_phase_diagram_without_a_feature_has_the_colour_of_collapse(page):
+    page.goto("/dynamics/phase?s0=0&t_end=5")
+    expect(page.locator(".regime")).to_contain_text("Every setting in this picture collapses")
+    page.wait_for_selector(".plot .hm image")
+    assert page.evaluate("() => document.querySelector('.plot')._fullData[0].zmin") == 0
+
+
+def test_the_ledger_finds_a_place_in_a_paper_and_a_word_in_another_form(page):
+    page.goto("/ledger")
+
+    def found(words):
+        page.get_by_label("search").fill(words)
+        return set(page.locator(".claims li a small").all_inner_texts())
+
+    assert found("Theorem 1") == {"tian2021-thm1", "halvagal2023-thm1"}
+    assert found("Theorem 2") == {"tian2021-thm2", "tian2021-nopred", "halvagal2023-thm2"}
+    assert found("Figure 3") == found("fig3") == {"tian2021-fig3", "raft2021-fig3", "zhang2022-fig3"}
+    assert found("figure 5 zhang") == {f"zhang2022-fig5{part}" for part in "abc"}
+    assert found("Figure 1") == set()
+    assert found("tian Eq. 9") == found("tian2021-thm3") == {"tian2021-thm3"}
+    assert found("eigenspace alignment") >= {"tian2021-fig2", "tian2021-thm3"}
+    assert found("decorrelation") == found("de-correlation") >= {"zhang2022-fig5b", "zhang2022-fig5c"}
+    assert "tian2021-fig4" in found("η")
+
+
+@pytest.mark.parametrize("path", ["/ledger?search=tian2021-thm1", "/ledger/tian2021-thm1"])
+def test_a_claim_has_its_formulas_typeset(path, page):
+    page.goto(path)
+    claim = page.locator("p", has_text="whatever the target does")
+    expect(claim).to_contain_text("W WT - WpT Wp / αp decays as e-2 η t whatever")
+    assert claim.locator("sup").all_inner_texts() == ["T", "T", "-2 η t"]
+    assert claim.locator("sub").all_inner_texts() == ["p"] * 4
+
+
+def test_a_logarithmic_axis_has_whole_numbers(page):
+    page.goto("/ledger/tian2021-phase-linear-alpha")
+    page.wait_for_selector(PLOT)
+    for axis in "xy":
+        labels = page.locator(".plot").first.locator(f".{axis}tick text").all_text_contents()
+        values = [float(label) for label in labels]
+        assert len(values) > 3
+        assert values == sorted(set(values))
+
+
+def test_back_returns_to_the_place_in_a_guided_page(page):
+    page.goto("/papers/raft2021")
+    page.get_by_text("holds: ").click()
+    link = page.get_by_role("link", name="raft2021-thm4.1")
+    expect(page.locator(".plot:has(.main-svg)")).to_have_count(3)
+    link.scroll_into_view_if_needed()
+    place = page.evaluate("() => scrollY")
+    link.click()
+    page.get_by_role("link", name="All claims").wait_for()
+    page.go_back()
+    page.wait_for_function("(place) => Math.abs(scrollY - place) < 2", arg=place)
+    expect(link).to_be_in_viewport()
+
+
+def test_papers_work_again_after_a_failed_request(page):
+    page.route("**/api/ledger", lambda route: route.abort())
+    page.goto("/papers/raft2021")
+    page.get_by_role("alert").wait_for()
+    page.unroute("**/api/ledger")
+    page.get_by_role("link", name="Papers").click()
+    page.get_by_text("claims of this paper").wait_for()
+    expect(page.locator(".guide")).not_to_contain_text("black")  # in the dark style, such dots are white
+
+
 def test_the_list_and_the_report_call_no_broken_run_healthy(page, folder):
     broken = {
         "stopped": ("stopped for a collapse", {"method": "simsiam-np"}),

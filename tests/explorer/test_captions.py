@@ -150,6 +150,35 @@ def test_one_mode(tau):
             ), values
 
 
+@pytest.mark.parametrize("alpha_p", [0.01, 0.25, 1, 100])
+def test_the_plane_shows_the_solution_and_the_point_where_it_ends(alpha_p):
+    for eta, sigma2, tau in (0.04, 0.5, 1), (0.04, 0, 1.5), (1e-4, 0, -1), (0, 0, 1.5), (0.04, 0.5, None):
+        values = {"alpha_p": alpha_p, "eta": eta, "sigma2": sigma2, "fixed_tau": tau, "p0": 0.6, "s0": 1.5}
+        sketch = make_sketch("mode-plane", **values, t_end=min(80, 80 / alpha_p), basin=False)
+        shown = [one for one in sketch.data if one.name == "solution" or one.name.endswith("fixed point")]
+        assert len(shown) == (4 if eta else 1)
+        for trace, axis in product(shown, "xy"):
+            low, high = sketch.layout[f"{axis}axis"]["range"]
+            assert low <= min(trace[axis]) <= max(trace[axis]) <= high, values
+
+
+@pytest.mark.parametrize(("p0", "s0", "lost"), [(0.6, 0.02, False), (0.6, 0, True), (-0.9, 0.1, True)])
+def test_a_start_lies_in_the_area_of_its_fate_if_the_target_follows(p0, s0, lost):
+    sketch = make_sketch("mode-plane", fixed_tau=None, p0=p0, s0=s0)
+    (area,) = (trace for trace in sketch.data if trace["type"] == "heatmap")
+    shaded = area["z"][np.abs(area["y"] - s0).argmin(), np.abs(area["x"] - p0).argmin()]
+    assert shaded == lost == ("This start collapses" in caption(sketch))
+
+
+@pytest.mark.parametrize("changes", [{"s0": 0}, {"eta": 2}])
+def test_a_phase_diagram_of_collapses_only_has_the_lowest_colour(changes):
+    sketch = make_sketch("phase-diagram", x="sigma2=0:2:3", y="p0=-1:1.5:3", **changes)
+    (shade,) = (trace for trace in sketch.data if trace["type"] == "heatmap")
+    assert shade["zmin"] == 0
+    assert shade["z"].max() < 0.01 * shade["zmax"]
+    assert caption(sketch).startswith("Every setting in this picture collapses")
+
+
 def test_a_target_that_never_moves_has_no_fixed_points_of_another():
     names = [
         {
@@ -226,15 +255,17 @@ def test_raft_is_byol_in_a_mirror_and_only_there(b):
 
 
 @pytest.mark.parametrize(("centring", "decorrelation", "said"), [
-    (0, 0, "collapse"), (0, 3, "collapse"), (0.5, 0, "use 3 of 4"), (1, 0, "use 3 of 4"),
-    (1, 2, "use 4 of 4"), (1.5, 3, "use 4 of 4"),
+    (0, 0, "collapse"), (0, 2, "use 4 of 4"), (0.3, 0, "use 1 of 4"), (0.5, 0, "use 1 of 4"),
+    (0.5, 0.1, "use 4 of 4"), (0.3, 3, "use 4 of 4"), (1.5, 3, "use 4 of 4"),
 ])  # fmt: skip
 def test_centre_and_residual(centring, decorrelation, said):
+    """These are the values that the guided page asks for, and the ends of the sliders."""
     sketch = make_sketch("centre-and-residual", centring=centring, decorrelation=decorrelation)
     (m_o,), (m_r,) = lines(sketch, "centre m<sub>o</sub>"), lines(sketch, "residual m<sub>r</sub>")
     np.testing.assert_allclose(m_o**2 + m_r**2, 1)
     assert caption(sketch).startswith(f"The vectors {said}")
-    assert np.abs(np.diff(m_o, 2))[50:].max() < 0.002  # no image whose projection nears 0 shakes the curve
+    if decorrelation:  # no image whose projection nears 0 shakes the curve
+        assert np.abs(np.diff(m_o, 2))[50:].max() < 0.002
     assert numbers(sketch, "from # to #") == pytest.approx(m_o[[0, -1]], abs=0.006)
 
 

@@ -53,7 +53,8 @@ def test_other_names_are_not_found(client):
     ("halvagal2023", 2, {}, "λ₁ goes from 0.1 to 0.65, and λ₂ from 1.2 to 0.65"),
     ("halvagal2023", 2, {"variant": "no-stop-gradient"}, "λ₂ from 1.2 to 1.3"),
     ("zhang2022", 0, {}, "The vectors collapse"),
-    ("zhang2022", 1, {}, "use 3 of 4"),
+    ("zhang2022", 1, {}, "use 1 of 4"),
+    ("zhang2022", 1, {"centring": 0, "decorrelation": 2}, "use 4 of 4"),
 ])  # fmt: skip
 def test_a_live_picture_shows_what_the_text_says(paper, number, change, said):
     part = [part for part in parts(paper) if part.kind == "live"][number]

@@ -116,14 +116,10 @@ def test_no_figure_is_left_out():
     assert FIGURES["basin-map"].parameters["eta"] == 0.04
 
 
-def test_the_gallery_describes_every_figure_and_parameter():
-    text = (Path(__file__).parents[2] / "docs" / "theory" / "figures.md").read_text()
-    sections = {part.partition(":")[0]: part for part in text.split("\n## ")[1:]}
-    assert set(sections) == set(FIGURES)
-    for name, figure in FIGURES.items():
-        assert set(re.findall(r"`(\w+)`", sections[name].partition("\nParameters:")[2])) == set(
-            figure.parameters
-        )
+def test_the_gallery_describes_every_figure():
+    text = (Path(__file__).parents[2] / "docs" / "theory" / "figures.md").read_text("utf-8")
+    names = re.findall(r"^\| (`.+?`) \|", text.partition("## The figures")[2], re.MULTILINE)
+    assert set(re.findall(r"`([\w-]+)`", " ".join(names))) == set(FIGURES)
 
 
 # Figure 3

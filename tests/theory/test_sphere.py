@@ -6,7 +6,7 @@ import torch
 from torch.nn.functional import normalize
 
 from stopgrad.theory.raft import losses
-from stopgrad.theory.sphere import centred_pull, descend, noisy_views, raft_pull
+from stopgrad.theory.sphere import RIDGE, centred_pull, descend, noisy_views, raft_pull
 
 X = noisy_views((1.0, 0.5), 0.3, 10, seed=0)
 W, W_P = (np.random.default_rng(1).standard_normal(shape) for shape in ((3, 3), (3, 3)))
@@ -39,7 +39,9 @@ def test_the_extra_gradient_is_that_of_penalties_on_centre_and_covariance():
         rows = unit.flatten(0, 1)
         centre, covariance = rows.mean(dim=0), torch.cov(rows.T, correction=0)
         agreement = (unit[0] * unit[1]).sum(dim=1).mean()
-        return -agreement / 2 + 0.6 * centre.square().sum() / 2 + 1.5 * covariance.square().sum() / 4
+        covariance = covariance + RIDGE * torch.eye(3)
+        uneven = covariance.trace().log() - covariance.logdet() / 3
+        return -agreement / 2 + 0.6 * centre.square().sum() / 2 + 1.5 * uneven / 2
 
     found = descend(X, W, None, centred_pull(0.6, 1.5), 4, 0.2)
     np.testing.assert_allclose(found.z[-1], after_steps(loss, False, 0), atol=1e-10)

@@ -171,6 +171,8 @@ def _image(figure: sketch.Figure, kind: str) -> bytes:
     kaleido = require("kaleido", "report")
     errors: Any = require("kaleido.errors", "report")
     size = {"width": WIDTH, "height": figure.layout.height, "scale": DENSITY if kind == "png" else 1}
+    labels = {"minorloglabels": "complete"}  # as in report/theme.js
+    figure = type(figure)(figure).update_xaxes(labels).update_yaxes(labels)
     draw = partial(kaleido.calc_fig_sync, figure, opts={"format": kind, **size}, kopts={"mathjax": False})
     try:
         return _in_a_daemon(draw)

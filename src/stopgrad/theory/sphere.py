@@ -11,6 +11,8 @@ from typing import NamedTuple
 
 import numpy as np
 
+RIDGE = 1e-7  # keeps a covariance invertible after a collapse
+
 Pull = Callable[[np.ndarray, np.ndarray], np.ndarray]
 """Takes the unit predictions and unit targets (2, N, D). Returns N times minus the loss's gradient for the
 first. Its part along a prediction has no effect."""
@@ -31,6 +33,13 @@ def noisy_views(shared: tuple[float, ...], sigma2: float, count: int, seed: int)
     views = half + np.sqrt(sigma2) * random.standard_normal((2, *half.shape))
     views = np.concatenate([views, -views], axis=1)  # so that the sample has no centre of its own
     return np.concatenate([views, np.ones((*views.shape[:2], 1))], axis=2)
+
+
+def clustered_views(classes: int, noise: float, count: int, seed: int) -> np.ndarray:
+    """Return two views of images, each the one-hot code of its class minus their mean, plus noise."""
+    codes = np.eye(classes)[np.arange(count) % classes] - 1 / classes
+    views = codes + noise * np.random.default_rng(seed).standard_normal((2, *codes.shape))
+    return np.concatenate([views, np.ones((2, count, 1))], axis=2)
 
 
 def descend(
@@ -68,15 +77,22 @@ def raft_pull(a: float, b: float) -> Pull:
 
 
 def centred_pull(centring: float, decorrelation: float) -> Pull:
-    """Return the pull towards the other view's Z, plus the extra gradient -centring o - decorrelation C r.
+    """Return the pull towards the other view's Z, plus an extra gradient -centring o + decorrelation r_e.
 
-    o is the centre of the unit vectors Z, r = Z - o, and C is the covariance of r.
+    o is the centre of the unit vectors Z, r = Z - o, and C is the covariance of r. r_e = (C^-1 / D - I /
+    tr C) r lowers log(tr C) - log(det C) / D, which is lowest if the dimensions are uncorrelated in every
+    basis. Like the paper's r_e, it has no centre, and it favours no size of r.
+
+    The paper's own loss (A.6) is the sum of the squared covariances between dimensions. For unit vectors it
+    is 0 after a collapse too, so it cannot prevent one here.
     """
 
     def pull(Z: np.ndarray, _: np.ndarray) -> np.ndarray:
         o = Z.mean(axis=(0, 1))
         r = (Z - o).reshape(-1, len(o))
-        return (Z[::-1] - centring * o - decorrelation * (r @ (r.T @ r / len(r))).reshape(Z.shape)) / 2
+        C = r.T @ r / len(r) + RIDGE * np.eye(len(o))
+        r_e = r @ np.linalg.inv(C) / len(o) - r / np.trace(C)
+        return (Z[::-1] - centring * o + decorrelation * r_e.reshape(Z.shape)) / 2
 
     return pull
 

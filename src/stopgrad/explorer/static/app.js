@@ -8,7 +8,7 @@ import { Runs } from "./runs.js";
 
 const PARTS = { papers: Papers, dynamics: Dynamics, runs: Runs, ledger: Ledger, label: Label };
 const main = document.getElementById("view");
-const places = new Map(); // path of a list -> how far it was scrolled when it was left
+const places = new Map(); // path of a list or a guided page -> how far it was scrolled when it was left
 let shown = null, shownPath = null;
 
 async function show() {
@@ -29,8 +29,8 @@ async function show() {
   const root = main.firstChild;
   try {
     await shown.enter(item, new URLSearchParams(location.search));
-    if (root.isConnected && ["ledger", "runs"].includes(name)) {
-      shownPath = item ? null : location.pathname;
+    if (root.isConnected && ["ledger", "runs", "papers"].includes(name)) {
+      shownPath = item && name !== "papers" ? null : location.pathname;
       if (places.has(shownPath)) scrollTo(0, places.get(shownPath));
     }
   } catch (error) {

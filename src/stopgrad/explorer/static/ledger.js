@@ -1,14 +1,15 @@
 // The claims of the papers: a list that can be narrowed, and one claim as its page has it.
+import { typeset } from "./formulas.js";
 import { fill } from "./markup.js";
 import { ask, copier, make, plotly, ROOT } from "./page.js";
+import { matcher } from "./search.js";
 
 const FILTERS = ["paper", "verdict"];
-const SEARCHED = ["id", "title", "claim", "section", "paper", "why"];
 
 /** A claim as an item of a list: its verdict, why, and the figures that decided. */
 export function item(claim) {
   const figures = [["the paper", claim.theirs], ["ours", claim.ours]].filter(([, text]) => text);
-  return make("li", {},
+  return typeset(make("li", {},
     make("div", {}, make("span", { className: `badge ${claim.tone}`, textContent: claim.verdict }),
       make("div", { className: "note", textContent: claim.where })),
     make("div", {},
@@ -16,7 +17,7 @@ export function item(claim) {
       make("p", { textContent: claim.claim }),
       make("p", { className: "why", textContent: `${claim.why} ${claim.others}` })),
     make("dl", {}, ...(figures.length ? [["compared", claim.compared], ...figures] : []).flatMap(
-      ([name, text]) => [make("dt", { textContent: name }), make("dd", { textContent: text })])));
+      ([name, text]) => [make("dt", { textContent: name }), make("dd", { textContent: text })]))));
 }
 
 export class Ledger {
@@ -57,12 +58,11 @@ export class Ledger {
 
   list() {
     const chosen = this.selects.filter((one) => one.select.value).map((one) => [one.key, one.select.value]);
-    const words = this.search.value.toLowerCase().split(/\s+/).filter(Boolean);
-    const query = new URLSearchParams([...chosen, ...(words.length ? [["search", this.search.value]] : [])]).toString();
+    const sought = this.search.value;
+    const query = new URLSearchParams([...chosen, ...(sought.trim() ? [["search", sought]] : [])]).toString();
     Ledger.filters = query ? `?${query}` : "";
     history.replaceState(null, "", `${ROOT}ledger${Ledger.filters}`);
-    const shown = this.claims.filter((claim) => chosen.every(([key, value]) => claim[key] === value)
-      && words.every((word) => SEARCHED.some((key) => claim[key].toLowerCase().includes(word))));
+    const shown = this.claims.filter((claim) => chosen.every(([key, value]) => claim[key] === value)).filter(matcher(sought));
     const shipped = shown.filter((claim) => claim.shipped).length;
     const origin = shipped ? `. ${shipped === shown.length ? "All" : `${shipped} of them`} with the results that come with the package.` : "";
     this.count.textContent = `${shown.length} of ${this.claims.length} claims${origin}`;
@@ -78,7 +78,9 @@ export class Ledger {
       copier("Copy as command", () => claim.command));
     this.root.replaceChildren(back, body, make("pre", { tabIndex: 0, textContent: claim.command }), buttons);
     await plotly;
-    await fill(body, claim.html);
+    const drawn = fill(body, claim.html);
+    typeset(body);
+    await drawn;
     // a plot that was drawn while folded away has no width
     body.addEventListener("toggle", ({ target }) => target.querySelectorAll(".js-plotly-plot").forEach((plot) => {
       if (target.open) Plotly.Plots.resize(plot);

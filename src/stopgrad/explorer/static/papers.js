@@ -47,15 +47,23 @@ export class Papers {
     place.replaceChildren(
       make("p", { textContent: `We tested ${claims.length} claims of this paper. Each verdict is that of the largest scale that has `
         + "decided it. Our networks are small, so “does not hold here” does not refute the paper." }),
-      ...groups.filter(([, own]) => own.length).map(([verdict, own]) => make("details", { open: verdict === VERDICTS[0] },
+      ...groups.filter(([, own]) => own.length).map(([verdict, own]) => make("details", {
+        open: opened.get(name + verdict) ?? verdict === VERDICTS[0],
+        ontoggle: ({ target }) => opened.set(name + verdict, target.open),
+      },
         make("summary", { textContent: `${verdict}: ${own.length}` }), make("ul", { className: "claims" }, ...own.map(item)))));
   }
 }
 
 const VERDICTS = ["does not hold here", "holds", "holds under a condition", "undecided", "not reachable here", "not finished"];
 
+const opened = new Map(); // paper and verdict -> whether the reader has left this list open
+
 let ledger = null;
-const every = () => (ledger ??= ask(`${ROOT}api/ledger`));
+const every = () => (ledger ??= ask(`${ROOT}api/ledger`).catch((error) => {
+  ledger = null;
+  throw error;
+}));
 const claimOf = async (name) => (await every()).find((claim) => claim.id === name);
 
 /** The first picture of a view, with a few of its controls. */

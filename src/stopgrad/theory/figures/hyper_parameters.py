@@ -54,13 +54,17 @@ def phase_diagram(
     fixed = {name: value for name, value in fixed.items() if name not in (x_name, y_name)}
     settings = fixed | dict(zip((x_name, y_name), np.meshgrid(x_values, y_values), strict=True))
     values, lost = phases(settings, colour)
-    figure = style.sketch(*_phase_texts(colour, fixed), height=480)
+    title, reading = _phase_texts(colour, fixed)
+    figure = style.sketch(title, _all_lost(fixed) * bool(lost.all()) + reading, height=480)
     if colour == "collapsed":
         style.regions(figure, x_values, y_values, lost)
     else:
-        title = "s at the end" if colour == "s" else "smallest k"
-        style.colours(figure, x_values, y_values, values, title, around_zero=colour == "min_k")
-        if colour == "min_k":
+        name = "s at the end" if colour == "s" else "smallest k"
+        style.colours(figure, x_values, y_values, values, name, around_zero=colour == "min_k")
+        if colour == "s":  # a scale from the lowest to the highest value would make a collapse look strong
+            most = max(float(np.nanmax(values)), 1.0 if lost.all() else 0.0)
+            figure.update_traces(selector={"type": "heatmap"}, zmin=0.0, zmax=most)
+        else:
             style.boundary(figure, x_values, y_values, values, 0.0, "smallest k = 0", style.INK)
         edge = lost.astype(np.float64)
         style.boundary(figure, x_values, y_values, edge, 0.5, "edge of collapse", style.RED)
@@ -127,6 +131,11 @@ def causes(settings: Mapping[str, Any], lost: np.ndarray) -> np.ndarray:
 def _symbol(name: str) -> str:
     rest = {"tau0": "τ(0)", "fixed_tau": "τ", "s0": "s(0)", "p0": "p(0)", "t_end": "end at t"}
     return rest.get(name, style.SYMBOLS[name].split(",")[0])
+
+
+def _all_lost(fixed: Mapping[str, float]) -> str:
+    why = ": a feature that starts at s = 0 stays there" if fixed.get("s0") == 0 else ""
+    return f"Every setting in this picture collapses{why}.<br>"
 
 
 def _phase_texts(colour: str, fixed: Mapping[str, float]) -> tuple[str, str]:

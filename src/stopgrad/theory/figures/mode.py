@@ -14,6 +14,7 @@ from stopgrad.theory.basins import collapses
 from stopgrad.theory.domain import POSITIVE, number
 from stopgrad.theory.figures import style
 from stopgrad.theory.figures.plane import Plane, draw_basin, draw_fixed, draw_nullclines, draw_parabola
+from stopgrad.theory.fixed_points import fixed_points
 from stopgrad.theory.modes import Modes, Trajectory, slopes
 from stopgrad.theory.reduced import log_times
 from stopgrad.theory.regimes import fate, regime
@@ -21,6 +22,8 @@ from stopgrad.theory.regimes import fate, regime
 # Arrows along each axis, points of a curve, and starts along each axis of the map for a moving tau
 ARROWS, POINTS, COARSE = 13, 161, 25
 TIMES = 161
+USUAL = (-1.0, 1.5), 1.5
+"""The usual range of p, and the usual highest s."""
 # Values at which an axis may end, times a power of ten
 ROUND = np.array([1.0, 1.2, 1.5, 2.0, 2.5, 3.0, 4.0, 5.0, 6.0, 8.0, 10.0, 12.0])
 # Relative error of a step, small enough for a picture
@@ -36,8 +39,8 @@ def mode_plane(
     tau0: float = 0.0,
     p0: float = 0.3,
     s0: float = 0.2,
-    p_range: tuple[float, float] = (-1.0, 1.5),
-    s_max: float = 1.5,
+    p_range: tuple[float, float] | None = None,
+    s_max: float | None = None,
     t_end: float = 80.0,
     basin: bool = True,
 ) -> style.Sketch:
@@ -46,12 +49,15 @@ def mode_plane(
     Args:
         fixed_tau: if None, the plane is that of tau = 1, where the target comes to rest. Arrows and
             nullclines are left out, because they change over time.
+        p_range, s_max: the ends of the axes. By default, those of `USUAL`, or wider ones if the solution or a
+            fixed point needs them.
         basin: if tau moves, whether to shade the starts that collapse and to describe how this start ends,
             which takes longer.
     """
     course = _course(t_end, p0, s0, tau0, alpha_p, beta, eta, sigma2, fixed_tau)
     mode = course.modes
-    plane = Plane(alpha_p, eta, sigma2, 1.0 if fixed_tau is None else fixed_tau, p_range, s_max)
+    plane = _around(course, Plane(alpha_p, eta, sigma2, 1.0 if fixed_tau is None else fixed_tau, *USUAL))
+    plane = replace(plane, p_range=p_range or plane.p_range, s_max=plane.s_max if s_max is None else s_max)
     end = fate(mode) if mode.held or basin else "The end of this start is not computed yet."
     figure = style.sketch("The plane of a mode", f"{end}<br>{regime(mode)[1]}", height=440)
     if mode.held:
@@ -61,7 +67,9 @@ def mode_plane(
         style.directions(figure, *plane.mesh(ARROWS), dp.numpy(), ds.numpy())
         draw_nullclines(figure, plane, POINTS)
     elif basin:
-        p, s = plane.mesh(COARSE)
+        # The start has a cell of its own. Rows are thin near s = 0, which collapses whatever lies above it
+        rows = plane.s_max * np.linspace(0, 1, COARSE) ** 2
+        p, s = np.meshgrid(_with(plane.axis(COARSE), p0), _with(rows, s0))
         style.regions(figure, p[0], s[:, 0], collapses(replace(mode, p0=p, s0=s)).numpy())
     draw_parabola(figure, plane, POINTS)
     if mode.held or beta > 0:  # a target that never moves does not reach tau = 1
@@ -116,6 +124,22 @@ def mode_course(
         span = {"x_range": t[[0, -1]].tolist(), "y_range": _span(values)}
         style.axes(figure, title, symbol, row=row, col=col, **span)
     return figure
+
+
+def _around(course: Trajectory, plane: Plane) -> Plane:
+    """Widen a plane until it shows a solution and all fixed points."""
+    fixed = fixed_points(plane.alpha_p, plane.eta, plane.sigma2, plane.tau) if plane.eta else ()
+    p = np.array([*course.p.tolist(), *(one.p for one in fixed), plane.tau / plane.kappa])
+    s = np.array([*course.s.tolist(), *(one.s for one in fixed)])
+    (low, high), wide = plane.p_range, _span(p)
+    p_range = wide[0] if np.nanmin(p) < low else low, wide[1] if np.nanmax(p) > high else high
+    return replace(plane, p_range=p_range, s_max=_span(s)[1] if np.nanmax(s) > plane.s_max else plane.s_max)
+
+
+def _with(values: np.ndarray, value: float) -> np.ndarray:
+    """Return sorted values in which ``value`` has replaced the nearest, or was added if that is an end."""
+    nearest = np.abs(values - value).argmin()
+    return np.union1d(np.delete(values, nearest) if 0 < nearest < len(values) - 1 else values, [value])
 
 
 def _span(values: np.ndarray) -> list[float]:

@@ -8,12 +8,19 @@ from stopgrad.errors import unknown
 from stopgrad.theory.domain import NONNEGATIVE, POSITIVE, number
 from stopgrad.theory.figures import style
 from stopgrad.theory.raft import bound_constant
-from stopgrad.theory.sphere import centred_pull, descend, noisy_views, raft_pull
+from stopgrad.theory.sphere import centred_pull, clustered_views, descend, noisy_views, raft_pull
 
 IMAGES, STEPS = 160, 300
+CLASSES, NOISE = 6, 0.2  # of the images for centre and residual
 STARTS = ("mirrored", "same", "no-predictor")
 COLLAPSED = 0.05  # the size of the residual below which all vectors count as equal
+NARROW = 0.45  # and below which they are nearly equal
 UNUSED = 0.02  # the variance below which a direction counts as unused
+WITHOUT_PREDICTOR = (
+    "<br>Our model differs from the paper here, in which only BYOL' collapses without a predictor. In this "
+    "network, the target<br>lies just behind on the way to the collapse: following it brakes, and running "
+    "away speeds up.<br>The claim raft2021-fig5 in the ledger tests this on convolutional networks."
+)
 
 
 def raft_bound(a: float = 1.0, b: float = 0.1, points: int = 400, seed: int = 0) -> style.Sketch:
@@ -34,7 +41,8 @@ def raft_bound(a: float = 1.0, b: float = 0.1, points: int = 400, seed: int = 0)
         "BYOL' bounds BYOL from above",
         f"Of {points} points, {(byol > constant * prime).sum()} lie above the bound with 1/a + 1/b = "
         f"{constant:.3g}, and {(byol > (a + b) * prime).sum()} above the line with a + b = {a + b:.3g}.<br>"
-        "Each point has random predictions and targets for the two views of one image.",
+        "Each point has random predictions and targets for the two views of one image.<br>"
+        "Our copy of the paper has a + b in Eq. 7. That is no bound if a b < 1.",
         height=320,
     )
     ends = np.array([1e-5, 1e2])
@@ -74,7 +82,8 @@ def raft_mirror(
     figure = style.sketch(
         "RAFT and BYOL' from one encoder",
         f"The two methods have {said}.<br>"
-        "A spread of 0 is a collapse. At a distance of 0, p equals the target. At 4, it is opposite.",
+        "A spread of 0 is a collapse. At a distance of 0, p equals the target. At 4, it is opposite."
+        + (WITHOUT_PREDICTOR if W_p is None else ""),
         panels=("spread of the projections", "distance from the target"),
         height=290,
         gap=0.14,
@@ -99,20 +108,22 @@ def centre_and_residual(centring: float = 0.0, decorrelation: float = 0.0, seed:
     Args:
         centring, decorrelation: see :func:`stopgrad.theory.sphere.centred_pull`; >= 0.
     """
-    pull = centred_pull(
-        number("centring", centring, NONNEGATIVE), number("decorrelation", decorrelation, NONNEGATIVE)
-    )
-    x = noisy_views((2.0, 1.0, 0.5, 0.3), 0.5, IMAGES, seed)
-    W = np.column_stack([np.eye(4), [0.5, 0.4, 0.3, 0.2]])
-    Z = descend(x, W, None, pull, STEPS, lr=0.5, shortest=0.1).z.reshape(STEPS, -1, len(W))
-    centre = Z.mean(axis=1, keepdims=True)
-    variances = np.linalg.eigvalsh((Z - centre).mT @ (Z - centre) / Z.shape[1]).clip(min=0)
-    m_o, m_r = np.linalg.norm(centre, axis=(1, 2)), np.sqrt(variances.sum(axis=1))
-    used = f"The vectors use {(variances[-1] >= UNUSED).sum()} of {len(W)} directions"
+    centring = number("centring", centring, NONNEGATIVE)
+    decorrelation = number("decorrelation", decorrelation, NONNEGATIVE)
+    m_r, variances = _spread(centring, decorrelation, seed)
+    m_o = np.sqrt((1 - m_r**2).clip(min=0))
+    said = f"The vectors {_outcome(m_r, variances)}: the centre goes from {m_o[0]:.2f} to {m_o[-1]:.2f}."
+    if decorrelation:
+        without = _spread(centring, 0.0, seed)
+        said += f" Without de-correlation, they {_outcome(*without)}."
+        if m_r[-1] < without[0][-1]:
+            said += (
+                "<br>Unlike in the paper's Conjecture 2, de-correlation does not raise m<sub>r</sub> here. "
+                "De-centring alone<br>has already spread the vectors, and our term favours no size of r."
+            )
     figure = style.sketch(
         "Centre and residual in training",
-        f"{'The vectors collapse' if m_r[-1] < COLLAPSED else used}: the centre goes from {m_o[0]:.2f} to "
-        f"{m_o[-1]:.2f}.<br>Each green line is the variance along one principal axis. Below {UNUSED:g}, we "
+        f"{said}<br>Each green line is the variance along one principal axis. Below {UNUSED:g}, we "
         "call a direction unused.",
         panels=("centre and residual", "directions in use"),
         height=290,
@@ -124,5 +135,23 @@ def centre_and_residual(centring: float = 0.0, decorrelation: float = 0.0, seed:
     for one in variances.T:
         style.line(figure, steps, one, "variance", style.GREEN, col=2)
     style.axes(figure, "step", "size", x_range=(0, STEPS), y_range=(-0.03, 1.03))
-    style.axes(figure, "step", "variance", col=2, x_range=(0, STEPS), y_range=(-0.02, 0.7))
+    style.axes(figure, "step", "variance", col=2, x_range=(0, STEPS), y_range=(-0.03, 1.03))
     return figure
+
+
+def _spread(centring: float, decorrelation: float, seed: int) -> tuple[np.ndarray, np.ndarray]:
+    """Train the network. Return m_r (STEPS,) and the variances along the principal axes (STEPS, D)."""
+    x = clustered_views(CLASSES, NOISE, 20 * CLASSES, seed)
+    axes = np.linalg.qr(np.random.default_rng(seed).standard_normal((CLASSES, 4)))[0]
+    W = np.column_stack([(axes * [1.3, 1.0, 0.8, 0.6]).T, np.full(4, 0.3)])
+    lr = 1.2 / (1 + 4 * decorrelation)  # this term has large gradients
+    Z = descend(x, W, None, centred_pull(centring, decorrelation), STEPS, lr, shortest=0.8).z
+    r = (Z - Z.mean(axis=(1, 2), keepdims=True)).reshape(STEPS, -1, len(W))
+    variances = np.linalg.eigvalsh(r.mT @ r / r.shape[1]).clip(min=0)
+    return np.sqrt(variances.sum(axis=1)), variances
+
+
+def _outcome(m_r: np.ndarray, variances: np.ndarray) -> str:
+    if m_r[-1] < NARROW:
+        return "collapse" if m_r[-1] < COLLAPSED else "nearly collapse"
+    return f"use {(variances[-1] >= UNUSED).sum()} of {variances.shape[1]} directions"
