@@ -302,7 +302,7 @@ def test_short_names_in_python(monkeypatch, tmp_path, run):
     assert json.loads(json.dumps(result)) == summary
     page = result._repr_html_()  # as Jupyter shows it
     assert f"{100 * summary['knn']:.1f} %" in page
-    assert "no fault found" in page or "collapse" in page
+    assert any(words in page for words in ("no fault found", "below its start", "collapse"))
 
 
 @pytest.mark.parametrize("verdict", VERDICTS)

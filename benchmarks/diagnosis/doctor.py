@@ -10,17 +10,12 @@ On `digits`:
 
     python -m benchmarks.diagnosis.doctor --half choose   # the half that thresholds may be chosen on
     python -m benchmarks.diagnosis.doctor --half held-back --write   # once: results/doctor.md
-    python -m benchmarks.diagnosis.doctor --half held-back --rescue --write   # results/rescue.md
 
 A broken run is broken on purpose, so that its class is known; a healthy one is a method of the catalogue that
 its paper trains without collapse, and whose linear probe (validation images) does not end below the untrained
 encoder's: those that do are listed, and count neither as healthy nor as broken. Both vary in method, seed,
 batch size, learning rate and width. The monitor is attached by hooks to a plain loop over the project's own
 learner; no run tells it anything else.
-
-`--rescue` trains the broken runs of the half with `stopgrad pretrain --on-collapse rescue` and without, and
-counts those that end well. What is broken by hand, in the data or the weights, no setting mends: it counts as
-not rescued.
 
 Complete collapse has to be named within 10 % of a run, whose length is half of the recipe's of `digits`.
 The mean over further views without a predictor (`simsiam-eoa`) is no broken run, though its paper has it so:
@@ -36,7 +31,6 @@ import math
 import os
 import pickle
 import sys
-import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor, as_completed
 from dataclasses import asdict, dataclass, replace
@@ -59,7 +53,6 @@ from stopgrad.diagnostics.submodules import mode
 from stopgrad.evaluation.linear import linear_probe
 from stopgrad.methods.method import Learner
 from stopgrad.runs.build import DataFacts, build_learner
-from stopgrad.training import pretrain
 from stopgrad.training.optimizer import build_optimizer, set_learning_rate
 
 IMAGES, EPOCHS, EVERY = 2048, 24, 4
@@ -256,57 +249,6 @@ def outcome(run: Run, monitor: Monitor, steps: int) -> Outcome:
     return Outcome(run.name, run.verdict, verdicts[-1], std, rank, delay, steps)
 
 
-@dataclass(frozen=True)
-class Rescued:
-    """A broken run without and with rescue: verdict and kNN at the end, and the settings that changed."""
-
-    run: str
-    verdict: str
-    left: str
-    left_knn: float | None
-    ended: str
-    ended_knn: float | None
-    changes: list[dict[str, Any]]
-
-
-def rescue(run: Run) -> Rescued:
-    """Train it twice: left alone, and rescued."""
-    torch.set_num_threads(1)
-    ends = []
-    for policy in ("warn", "rescue"):
-        with tempfile.TemporaryDirectory() as folder:
-            summary = pretrain.run(
-                settings_of(run).but(on_collapse=policy), Path(folder) / "run", show_progress=False
-            )
-            ends.append((str(summary["verdict"]), summary))
-    (left, alone), (ended, helped) = ends
-    changes = [done["changes"] for done in helped["rescues"]]
-    return Rescued(run.name, run.verdict, left, alone["knn"], ended, helped["knn"], changes)
-
-
-def rescue_page(outcomes: list[Rescued], broken: int, half: str) -> Iterator[str]:
-    """The rates, then every run."""
-    tried = [o for o in outcomes if o.changes]
-    yield f"# Rescue: broken runs of the half `{half}`, left alone and rescued\n"
-    yield (
-        f"`python -m benchmarks.diagnosis.doctor --half {half} --rescue`, {machine('torch')}. "
-        f"Both end after {EPOCHS} epochs; a run is well when its verdict is healthy.\n"
-    )
-    yield "| | share |\n|---|---|"
-    left, ended, mended = ([end == "healthy" for end in ends] for ends in (
-        [o.left for o in outcomes], [o.ended for o in outcomes], [o.ended for o in tried],
-    ))  # fmt: skip
-    yield f"| well at the end, left alone | {share(sum(left), len(left))} |"
-    yield f"| well at the end, rescued | {share(sum(ended), len(ended))} |"
-    yield f"| of those that a rescue was tried on | {share(sum(mended), len(mended))} |"
-    yield f"| of all broken runs, with those that no setting mends | {share(sum(ended), broken)} |"
-    yield "\n| run | class | left alone | kNN | rescued | kNN | changed |\n|---|---|---|---|---|---|---|"
-    for o in outcomes:
-        knn = [f"{100 * k:.1f}" if k is not None else "-" for k in (o.left_knn, o.ended_knn)]
-        changed = "; ".join(f"`{json.dumps(c)}`" for c in o.changes) or "-"
-        yield f"| {o.run} | {o.verdict} | {o.left} | {knn[0]} | {o.ended} | {knn[1]} | {changed} |"
-
-
 def freeze_statistics(learner: Learner) -> None:
     """Running statistics that never follow: evaluation sees the ones of another data set."""
     for module in [*learner.encoder.modules(), *learner.projector.modules()]:
@@ -460,7 +402,6 @@ def main() -> None:
     parser.add_argument("--keep", type=Path, help="with --data: file that keeps what the monitor read")
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1)
     parser.add_argument("--only", default="", help="runs whose name or class holds this")
-    parser.add_argument("--rescue", action="store_true", help="rescue the broken runs")
     own = parser.parse_args()
     os.environ["OMP_NUM_THREADS"] = "1"
     if own.data is not None:
@@ -469,18 +410,11 @@ def main() -> None:
         return
     chosen = [run for run in runs(own.half) if own.only in f"{run.name} {run.verdict}"]
     with ProcessPoolExecutor(own.jobs) as pool:
-        if own.rescue:
-            chosen = [run for run in chosen if run.verdict != "healthy"]
-            rescued = list(pool.map(rescue, [run for run in chosen if not run.broken]))
-            report("rescue", rescue_page(rescued, len(chosen), own.half), rescued, own.write)
-        else:
-            outcomes = list(pool.map(judge, chosen))
-            report("doctor", page(outcomes, own.half), outcomes, own.write)
+        outcomes = list(pool.map(judge, chosen))
+        report("doctor", page(outcomes, own.half), outcomes, own.write)
 
 
-def report(
-    name: str, lines: Iterator[str], rows: Sequence[Outcome | Rescued | Photographed], write: bool
-) -> None:
+def report(name: str, lines: Iterator[str], rows: Sequence[Outcome | Photographed], write: bool) -> None:
     """Print a page; write it, and its rows as JSON."""
     text = "\n".join(lines) + "\n"
     print(text)

@@ -7,6 +7,7 @@ import pytest
 import torch
 
 import stopgrad as sg
+from stopgrad.diagnostics.diagnosis import Diagnosis
 from stopgrad.errors import UsageError
 from stopgrad.postmortem.compare import Compared
 from stopgrad.postmortem.files import read_views
@@ -70,7 +71,10 @@ def test_the_better_vectors_come_first_and_broken_and_single_ones_last(tmp_path)
 
 def test_only_a_fault_that_makes_the_quality_useless_puts_a_run_last():
     worst_first = [("constant-loss", 5.0), ("healthy", 1.0), ("nothing-learned", 2.0), (None, 3.0)]
-    found = [Compared(Path(), torch.tensor([quality]), verdict) for verdict, quality in worst_first]
+    found = [
+        Compared(Path(), torch.tensor([quality]), verdict and Diagnosis(verdict, 1.0, None, ()))
+        for verdict, quality in worst_first
+    ]
     assert sorted(found, key=lambda one: one.order) == found[::-1]
 
 

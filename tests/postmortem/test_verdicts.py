@@ -8,12 +8,14 @@ from typer.testing import CliRunner
 import stopgrad as sg
 from stopgrad._utils.files import to_json
 from stopgrad.cli import app
+from stopgrad.cli.output import in_words
 from stopgrad.cli.summary import summary_lines
 from stopgrad.config.resolve import resolve
 from stopgrad.diagnostics import Reading, examine, remedies
 from stopgrad.diagnostics.series import evidence_series
 from stopgrad.explorer.runs import Given
-from stopgrad.report import sections
+from stopgrad.postmortem.compare import Compared, _row
+from stopgrad.report import diagnosed, sections
 from stopgrad.report.answer import NO_FAULT, answer, method_name, next_steps
 from stopgrad.report.figures.evidence import evidence_figure
 from stopgrad.stored.run import Run
@@ -84,7 +86,8 @@ CASES = {
 def test_every_place_gives_the_same_verdict_on_a_stored_run(case, tmp_path):
     verdict, content = CASES[case]
     run = stored(tmp_path, **content)
-    words = NO_FAULT if verdict == "healthy" else verdict
+    is_below = "fell" in case or "hair" in case or case == "few test images"
+    words = verdict if verdict != "healthy" else "below its start" if is_below else NO_FAULT
     assert sg.diagnose(tmp_path)["verdict"] == run.diagnosis_at(10_000).verdict == verdict
     assert Given("run", tmp_path).describe()["verdict"] == words
     assert summary_lines(run.summary)[0].startswith(words)
@@ -93,6 +96,41 @@ def test_every_place_gives_the_same_verdict_on_a_stored_run(case, tmp_path):
     assert ("Use the encoder in other programs" in header) == (verdict == "healthy" or "exported" in content)
     result = CliRunner().invoke(app, ["diagnose", str(tmp_path), "--fail-on-collapse"])
     assert result.exit_code == (verdict != "healthy")
+    assert result.stdout.startswith(f"verdict     {words} (")
+    assert (NO_FAULT in diagnosed.render(run.diagnosis, {"kind": "run"}, ())) == (words == NO_FAULT)
+    compared = Compared(tmp_path, None, run.diagnosis)
+    assert in_words(_row(compared, compared)) == words
+
+
+def rescue(fix, back_to=0):
+    changes = {"optimizer": {"lr": 0.1}}
+    return {"verdict": "diverged", "step": 80, "back_to": back_to, "fix": fix, "changes": changes}
+
+
+def test_the_report_and_the_output_list_what_the_rescues_changed(tmp_path):
+    run = stored(tmp_path, rescues=[rescue("do this"), rescue("do that", 64)])
+    for text in ("\n".join(summary_lines(run.summary)), sections.header(run)):
+        assert (
+            "Rescue 1, for diverged at step 80: do this (--set optimizer.lr=0.1). The training began" in text
+        )
+        assert "do that (--set optimizer.lr=0.1). The training went on from step 64." in text
+
+
+@pytest.mark.parametrize("times", [1, 2])
+def test_what_two_rescues_have_tried_is_not_suggested_again(times, tmp_path):
+    done = [rescue(remedies.LOWER_LR.change)] * times
+    run = stored(tmp_path, settings={"on_collapse": "rescue"}, rescues=done, **CASES["kNN fell"][1])
+    commands = " ".join(step.command for step in next_steps(run))
+    assert ("optimizer.lr" in commands) == (times == 1)
+
+
+@pytest.mark.parametrize(("method", "flag"), [
+    ("simsiam-nosg", "target.stop_gradient=true"), ("simsiam-np", "predictor.kind=mlp"),
+    ("simsiam-mirror", "pairing="), ("simsiam-no-extra", "gradient.kind=exact"),
+])  # fmt: skip
+def test_no_remedy_leaves_a_sufficient_cause_in_place(method, flag, tmp_path):
+    (fix,) = stored(tmp_path, final=(2, 2), settings={"method": method}).diagnosis.fixes
+    assert flag in fix.flags
 
 
 def test_accuracies_that_disagree_are_both_named_and_more_training_comes_first(tmp_path):
@@ -156,6 +194,23 @@ def test_an_adapted_encoder_that_is_clearly_below_its_frozen_network_has_a_fault
     found = sg.diagnose(tmp_path)
     assert (found["verdict"], found["cause"], list(found["fixes"])) == (verdict, None, [])
     assert ("frozen network is better" in answer(Run(tmp_path)).headline) == (verdict != "healthy")
+
+
+@pytest.mark.parametrize("frozen", [0.802, 0.762])
+def test_an_adapted_run_begins_with_its_accuracy_and_explains_two_of_its_frozen_network(frozen, tmp_path):
+    about = {"test_images": 500, "labelled_images": 500, "notes": ["A caveat."]}
+    sides = {"result": 0.9, "frozen": frozen}
+    published = {
+        name: {"score": score, "size": 224, "images_per_second": 9.0} for name, score in sides.items()
+    }
+    published |= {"measure": "knn", "gain": 0.1, "interval": [0.05, 0.15], "weights": "resnet"}
+    published |= {"test_images": 200, "train_images": 200}
+    run = stored(tmp_path, ranks=(), knn=0.9, start={"knn": 0.762}, adapted=about, published=published)
+    run.folder.config.write_text("method: adapt\n")
+    assert answer(run).learned.startswith("For 90.0 % of 500 test images")
+    assert "A caveat." in answer(run).learned
+    assert ("has 80.2 % here" in sections.published(run)) == (frozen == 0.802)
+    assert ("has 76.2 %: there" in sections.published(run)) == (frozen == 0.802)
 
 
 @pytest.mark.parametrize(("batch", "limited"), [(32, True), (128, False)])

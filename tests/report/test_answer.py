@@ -45,7 +45,7 @@ def test_what_was_learned_stands_beside_no_fault_found(knn, tone, tmp_path):
     more = {"untrained": {"knn": 0.4}, "raw_pixels": {"knn": 0.35}, "learned": learned(knn > 0.5, knn - 0.4)}
     run = run_of(tmp_path, knn=knn, **more)
     said = answer(run)
-    assert (said.verdict, said.tone) == (NO_FAULT, tone)
+    assert (said.verdict, said.tone) == ("below its start" if knn < 0.4 else NO_FAULT, tone)
     assert f"{abs(100 * (knn - 0.4)):.1f} points {'more' if knn > 0.4 else 'less'}" in said.learned
     assert f"{100 * (knn - 0.42):+.1f} to {100 * (knn - 0.38):+.1f}" in said.learned
     assert [value for _, value in accuracies(run)] == [knn, 0.4, 0.35]

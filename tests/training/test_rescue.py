@@ -18,14 +18,12 @@ from stopgrad.diagnostics.remedies import CHANGES, FIRST, FIXES, fixes_for
 from stopgrad.diagnostics.rules import RULES
 from stopgrad.methods.catalog import CATALOG
 from stopgrad.methods.method import SiameseLearner
-from stopgrad.methods.target_modules import EmaTarget
-from stopgrad.runs.build import DataFacts, build_learner
 from stopgrad.stored.checkpoint import load_checkpoint
 from stopgrad.stored.run import Run, RunFolder
 from stopgrad.training import validation
 from stopgrad.training.callbacks import rescue as recovery
 from stopgrad.training.pretrain import run
-from stopgrad.training.rescue import first_fix, read_rescues, transplant
+from stopgrad.training.rescue import first_fix, read_rescues
 from stopgrad.training.state import TrainState
 
 pytestmark = pytest.mark.usefixtures("in_one_thread")
@@ -157,34 +155,6 @@ def rescues_of(path):
     return read_rescues(RunFolder(path))[0]
 
 
-def learner_of(**changes):
-    settings = resolve(changes)
-    return build_learner(settings, DataFacts(1, (0.5,), (0.2,), None, 64))
-
-
-def test_weights_that_are_still_there_go_on_and_a_new_target_starts_as_a_copy():
-    before, after = (
-        learner_of(method="simsiam-np"),
-        learner_of(method="byol", projector={"final_bn": "plain"}),
-    )
-    fresh = {name: w.clone() for name, w in after.state_dict().items()}
-    content = transplant({"learner": before.state_dict(), "step": 7, "optimizer": {"momentum": 1}}, after)
-    assert (content["step"], content["optimizer"]) == (7, None)
-    for name in ("encoder", "projector"):
-        for own, old in zip(
-            getattr(after, name).state_dict().values(),
-            getattr(before, name).state_dict().values(),
-            strict=True,
-        ):
-            assert torch.equal(own, old)
-    for name, w in after.predictor.state_dict().items():
-        assert torch.equal(w, fresh[f"predictor.{name}"])
-    assert isinstance(after, SiameseLearner)
-    assert isinstance(after.target, EmaTarget)
-    for own, online in zip(after.target.network.parameters(), after.online.parameters(), strict=True):
-        assert torch.equal(own, online)
-
-
 def test_a_collapsing_run_is_rescued_and_resumes_to_the_same_bits_under_its_first_settings(
     brief, tmp_path, monkeypatch, unmeasured, same_state
 ):
@@ -202,7 +172,7 @@ def test_a_collapsing_run_is_rescued_and_resumes_to_the_same_bits_under_its_firs
         run(settings, whole, show_progress=False)
     rescues = rescues_of(whole)
     assert all(rescue.verdict.endswith("collapse") for rescue in rescues)
-    assert rescues[0].changes == {"target": {"stop_gradient": True}}
+    assert (rescues[0].changes, rescues[0].back_to) == ({"target": {"stop_gradient": True}}, 0)
     rows = Run(whole).rows
     assert [row["std"] for row in rows if row["kind"] == "step"][-1] > 0.08  # 0.074 without a rescue
     epochs = [row["epoch"] for row in rows if row["kind"] == "epoch"]
@@ -215,6 +185,25 @@ def test_a_collapsing_run_is_rescued_and_resumes_to_the_same_bits_under_its_firs
     run(settings, cut, resume=True, show_progress=False)
     assert rescues_of(cut) == rescues
     same_state(*(RunFolder(path).checkpoint for path in (whole, cut)))
+
+
+def test_a_rescued_collapse_gives_the_weights_of_a_run_that_was_mended_by_hand(brief, tmp_path, unmeasured):
+    settings = brief(**COLLAPSING)
+    run(settings, tmp_path / "rescued", show_progress=False)
+    for rescue in rescues_of(tmp_path / "rescued"):
+        settings = apply_changes(settings, rescue.changes)
+    run(settings.but(on_collapse="warn"), tmp_path / "mended", show_progress=False)
+    rescued, mended = (
+        load_checkpoint(RunFolder(tmp_path / name).checkpoint) for name in ("rescued", "mended")
+    )
+    assert settings.full_method.stops_gradient
+    torch.testing.assert_close(rescued["learner"], mended["learner"], rtol=0, atol=0)
+
+
+def test_a_rescue_divides_the_rate_twice_at_most(brief, tmp_path, quick, qualities):
+    qualities(*(3.0, 2.0) * 6)
+    run(brief(on_collapse="rescue"), tmp_path, show_progress=False)
+    assert sum("optimizer" in rescue.changes for rescue in rescues_of(tmp_path)) == 2
 
 
 def test_a_run_that_diverges_goes_back_and_on_more_slowly(brief, tmp_path, monkeypatch, unmeasured):

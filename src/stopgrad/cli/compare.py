@@ -48,11 +48,11 @@ def compare(
 
 def _cells(row: dict[str, Any]) -> tuple[str, ...]:
     if row["score"] is None:
-        return row["path"], "-", "-", in_words(row["verdict"]), "one view"
+        return row["path"], "-", "-", in_words(row), "one view"
     low, high = row["interval"]
     interval = f"{low:.2f}..{high:.2f}" if low <= high else "-"  # a single group gives NaN
     return (
-        row["path"], f"{row['score']:.2f}", interval, in_words(row["verdict"]),
+        row["path"], f"{row['score']:.2f}", interval, in_words(row),
         "best" if row["tied"] else "",
     )  # fmt: skip
 

@@ -76,7 +76,7 @@ def _print(found: dict[str, Any]) -> None:
     page = console()
     if "files" in found:
         rows: list[tuple[str, ...]] = [
-            (d["source"]["path"], in_words(d["verdict"]), f"{d['confidence']:.2f}") for d in found["files"]
+            (d["source"]["path"], in_words(d), f"{d['confidence']:.2f}") for d in found["files"]
         ]
         page.print(table(("file", "verdict", "confidence"), rows))
         for skipped in found["source"]["skipped"]:
@@ -86,7 +86,7 @@ def _print(found: dict[str, Any]) -> None:
         found = next(d for d in found["files"] if d["source"]["path"] == found["source"]["worst"])
         page.print()
     since = "" if found["first_bad_step"] is None else f", since step {found['first_bad_step']}"
-    _line(page, f"verdict     {in_words(found['verdict'])} (confidence {found['confidence']:.2f}{since})")
+    _line(page, f"verdict     {in_words(found)} (confidence {found['confidence']:.2f}{since})")
     for line in _source_lines(found["source"]):
         _line(page, line)
     if found["cause"]:

@@ -33,11 +33,12 @@ def percent(value: float | None) -> str:
     return "-" if value is None else f"{100 * value:5.1f} %"
 
 
-def in_words(verdict: str | None) -> str:
-    """Return the doctor's verdict as the report words it, or a dash for None."""
-    from stopgrad.diagnostics.diagnosis import NO_FAULT
+def in_words(found: Mapping[str, Any]) -> str:
+    """Return the verdict of `diagnose` or `compare` as the report words it, or a dash for None."""
+    from stopgrad.diagnostics import diagnosis
 
-    return NO_FAULT if verdict == "healthy" else verdict or "-"
+    evidence = [diagnosis.Evidence(**item) for item in found.get("evidence", ())]
+    return diagnosis.in_words(found["verdict"] or "-", evidence)
 
 
 @contextmanager

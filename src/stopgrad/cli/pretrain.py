@@ -73,7 +73,7 @@ def pretrain(
     ] = False,
     on_collapse: Annotated[
         flags.OnCollapse | None,
-        typer.Option(help="If training fails: warn, stop, or rescue (go back, change a setting, continue)."),
+        typer.Option(help="If training fails: warn, stop, or rescue (change a setting, train again)."),
     ] = None,
     stop_when_flat: Annotated[
         bool | None,

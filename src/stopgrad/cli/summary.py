@@ -10,12 +10,13 @@ def summary_lines(summary: dict[str, Any]) -> list[str]:
     """Return the first screen of the report as text: how good the encoder is, and what to do next."""
     from stopgrad.report.answer import accuracies, answer, finite, next_steps
     from stopgrad.report.published import comparison
+    from stopgrad.report.rescues import rescues
     from stopgrad.report.unscored import as_reported
     from stopgrad.stored import run
 
     ended = as_reported(run.Run(Path(summary["run"])))
     said = answer(ended)
-    lines = [f"{said.verdict}: {said.headline}", *filter(None, [said.why, said.learned]), ""]
+    lines = [f"{said.verdict}: {said.headline}", *filter(None, [said.why, said.learned]), *rescues(ended), ""]
     if (compared := comparison(ended)) is not None and compared.leading:
         rows = ["{:<22}{:>12}{:>8}{:>12}".format(*row) for row in (compared.head, *compared.rows)]
         lines += [compared.says, *([] if finite(ended.summary.get("knn")) else rows), ""]

@@ -183,8 +183,8 @@ class RunSettings(StoredSettings):
     or reduce-overhead for a long run; elsewhere, and for your own network, none."""
     on_collapse: OnCollapse = "warn"
     """What to do when the training fails. warn writes the cause and the first thing to change to train.log.
-    stop also ends the training if it collapses. rescue goes back to the last healthy checkpoint and continues
-    with the first remedy that fits the settings."""
+    stop also ends the training if it collapses. rescue begins again with the first remedy that fits the
+    settings; after a divergence, it goes on from the last healthy checkpoint."""
     stop_when_flat: bool = False
     """End the training early once the encoder stops improving: when its quality, measured without labels, has
     not risen for three evaluations. The learning rate then falls to its final value within a few epochs."""

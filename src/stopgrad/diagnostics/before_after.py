@@ -100,6 +100,15 @@ def with_changes(
     return doubted(found, [replace(item, says=f"{item.says}, but {gains}") for item in losses])
 
 
+def with_small_fall(found: Diagnosis, changes: Sequence[Change]) -> Diagnosis:
+    """Add to a healthy diagnosis that the first measure has fallen, if only by as much as chance allows."""
+    first = changes[0] if changes else None
+    if found.verdict != "healthy" or first is None or first.fell or first.after >= first.before:
+        return found
+    fall = Evidence(first.measure, "h", first.after, first.before, True, f"{first}, which can be chance")
+    return replace(found, evidence=(*found.evidence, fall))
+
+
 def _without_quality(reading: Reading) -> Reading:
     """Return a reading in which the quality has not fallen. It stays one with an evaluation."""
     is_evaluated = "quality_fall" in reading.scalars

@@ -1,7 +1,7 @@
 """The result of a diagnosis: the verdict with its confidence, evidence, cause and fixes."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any, Literal, get_args
 
@@ -39,6 +39,8 @@ Verdict = Literal[
 VERDICTS: tuple[str, ...] = get_args(Verdict)
 NO_FAULT = "no fault found"
 """How the verdict "healthy" is printed."""
+BELOW_START = "below its start"
+"""How it is printed if the encoder has ended worse than it began."""
 DISAGREE = "the measures disagree: "
 """How evidence begins that speaks against the verdict."""
 COLLAPSES: tuple[Verdict, ...] = (
@@ -87,6 +89,13 @@ OF_VECTORS = {
     ("finite", True): "{} contains NaN or infinity",
 }
 """The meaning of a measure of vectors, by its name and whether it is below its threshold."""
+
+
+def in_words(verdict: str, evidence: Iterable[Evidence] = ()) -> str:
+    """Return a verdict as it is printed."""
+    if verdict != "healthy":
+        return verdict
+    return BELOW_START if any(item.of == "h" and item.below for item in evidence) else NO_FAULT
 
 
 def rank_limit(measures: Mapping[str, Any], when: str = "") -> str:
@@ -139,6 +148,11 @@ class Diagnosis:
     fixes: tuple[Fix, ...] = ()
     measures: dict[str, dict[str, Any]] = field(default_factory=dict)
     unjudged: tuple[str, ...] = ()
+
+    @property
+    def words(self) -> str:
+        """The verdict as it is printed."""
+        return in_words(self.verdict, self.evidence)
 
     def __str__(self) -> str:
         """Return the diagnosis for reading, with one statement on each line."""

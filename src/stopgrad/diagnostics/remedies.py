@@ -20,6 +20,8 @@ ADDED_DECAY, DECOUPLED_DECAY = 4e-4, 0.05
 """Usual weight decays: for optimisers that add them to the gradient, such as SGD, and for AdamW and Muon."""
 SETTLED = 50
 """Steps after which running statistics with momentum 0.1 have forgotten their start."""
+TRIES = 2
+"""A remedy that rescues have applied so often is neither applied nor suggested again."""
 LARGE_SHARE = 0.2
 """A step is very large if it changes the weights by at least this share of their norm."""
 
@@ -49,6 +51,7 @@ UNSETTLED = f"{SUSPECTED} the short run, in which batch normalisation has not ca
 _NOT_COMPUTED = "predictor.after_step is never called"
 NO_CENTRING = f"{SUSPECTED} the teacher's output, which is not centred ({CARON}, section 5.3)"
 NO_SHARPENING = f"{SUSPECTED} the teacher's temperature, which is too high ({CARON}, section 5.3)"
+OTHER_PAIRING = f"{SUSPECTED} the pairing or the gradient, which is not SimSiam's ({ZHANG}, Tables 2 and 4)"
 NOT_HELD = "this part has a gradient, but no optimiser updates it"
 
 CLOSED_FORM = ("spectral", "partitioned", "optimal")
@@ -278,7 +281,11 @@ FIRST = {
     UNSETTLED: _SETTLE,
     NO_CENTRING: CENTRE,
     NO_SHARPENING: SHARPEN,
+    OTHER_PAIRING: OTHER_VIEW,
 }
+"""The fix for each cause."""
+SUFFICIENT = (NO_STOP_GRADIENT, NO_PREDICTOR, WEIGHT_DECAY, OTHER_PAIRING, FAR_TOO_FAST)
+"""Causes that make a run fail on their own. While they remain, no other fix helps."""
 
 
 def cause_of(
@@ -309,6 +316,8 @@ def cause_of(
         return NO_STOP_GRADIENT
     if facts.get("predictor") == "identity" and "prototypes" not in readings[-1].scalars:
         return NO_PREDICTOR
+    if _is_paired_to_collapse(facts.get("settings") or {}):
+        return OTHER_PAIRING
     if verdict not in ("complete-collapse", "dimensional-collapse"):
         return None
     if _decays_too_fast(facts, readings):
@@ -367,7 +376,8 @@ def fixes_for(verdict: Verdict, cause: str | None, facts: Mapping[str, Any] | No
     """Return what to change, beginning with the fix for the cause.
 
     If the facts contain the settings of the run, the fixes have flags. Fixes that the run already has, or
-    that its method does not need, are then left out.
+    that its method does not need, are then left out. So are those that ``rescues``, a list of
+    `Fix.change`, has `TRIES` times.
     """
     if cause == BLANK:
         return (LOOK,)  # no change of the training helps
@@ -376,8 +386,9 @@ def fixes_for(verdict: Verdict, cause: str | None, facts: Mapping[str, Any] | No
     fixes = FIXES.get(verdict, ())
     first = FIRST.get(cause or "")
     if first is not None and verdict != "target-leak":
-        fixes = (first, *(fix for fix in fixes if fix != first))
+        fixes = (first, *(fix for fix in fixes if fix != first and cause not in SUFFICIENT))
     facts = facts or {}
+    fixes = tuple(fix for fix in fixes if facts.get("rescues", ()).count(fix.change) < TRIES)
     if facts.get("stops_gradient"):
         fixes = tuple(fix for fix in fixes if fix != STOP)
     if facts.get("predictor", "identity") != "identity":
@@ -385,8 +396,6 @@ def fixes_for(verdict: Verdict, cause: str | None, facts: Mapping[str, Any] | No
     own = _optimizer(facts)
     if own and first != LESS_DECAY and not _less_decay({"optimizer": own}):
         fixes = tuple(fix for fix in fixes if fix != LESS_DECAY)
-    if first == USUAL_LR:
-        fixes = tuple(fix for fix in fixes if fix != LOWER_LR)
     if facts and "stops_gradient" not in facts:  # fixes for every method come first
         fixes = tuple(sorted(fixes, key=lambda fix: fix in ASYMMETRIC and fix != first))
     if not facts.get("settings"):
@@ -530,6 +539,13 @@ def _usual_rate(settings: Settings) -> dict[str, Any]:
     optimizer = _part(settings, "optimizer")
     highest = rates(optimizer.get("name", "sgd"), settings.get("batch_size", 256))[1]
     return {"optimizer": {"lr": float(f"{highest / 10:.2g}")}} if optimizer.get("lr", 0) > highest else {}
+
+
+def _is_paired_to_collapse(settings: Settings) -> bool:
+    """Whether the key passes the predictor, or the gradient lacks both of SimSiam's extra parts."""
+    gradient = _part(settings, "gradient")
+    is_naive = gradient.get("kind") == "decomposed" and not (gradient["center"] or gradient["residual"])
+    return is_naive or "pairing" in _other_view(settings)
 
 
 def _other_view(settings: Settings) -> dict[str, Any]:

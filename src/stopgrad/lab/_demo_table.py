@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from textwrap import wrap
 from typing import Any
 
-from stopgrad.diagnostics.diagnosis import NO_FAULT
+from stopgrad.diagnostics.diagnosis import in_words
 
 WIDTH = 80
 ACCURACIES = {"knn": "kNN", "linear_probe": "linear"}
@@ -39,7 +39,7 @@ def table_lines(rows: Mapping[str, Mapping[str, Any]], test: int, labelled: bool
 
 
 def _verdict(row: Mapping[str, Any]) -> str:
-    return NO_FAULT if row.get("verdict") == "healthy" else str(row.get("verdict", ""))
+    return str(row.get("words") or in_words(row.get("verdict", "")))
 
 
 def _cell(value: float | None, form: str) -> str:

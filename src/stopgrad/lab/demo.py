@@ -168,12 +168,15 @@ def _counts(images: Path | None) -> _Counts:
 
 
 def _row(data: str, out: Path, arm: str, counts: _Counts) -> Row:
-    """Return the summary of an arm's run, with the ``footnotes`` of its row."""
+    """Return the summary of an arm's run, with its verdict in ``words``, and its ``footnotes``."""
+    from stopgrad.stored.run import Run
+
     if arm == ADAPT:
         summary = _adapt(data, out / arm)
     else:
         summary = _train(data, out, arm, None if data == f"{DIGITS}:" else SECONDS)
-    return {**summary, "footnotes": _footnotes(out / arm, counts)}
+    found = Run(out / arm).diagnosis
+    return {**summary, "words": found and found.words, "footnotes": _footnotes(out / arm, counts)}
 
 
 def _train(data: str, out: Path, arm: str, seconds: float | None) -> Row:

@@ -38,7 +38,7 @@ from stopgrad.data.sources.in_memory import ImagesLike, as_data, holds_images, n
 from stopgrad.data.splits.partition import Partition
 from stopgrad.data.splits.splits_file import Kept
 from stopgrad.data.views import preset
-from stopgrad.diagnostics.diagnosis import COMPARABLE
+from stopgrad.diagnostics.diagnosis import BELOW_START, COMPARABLE, Diagnosis
 from stopgrad.diagnostics.unlabelled import RELIABILITY, quality_by_image
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.blocks import refuse_blocks
@@ -70,7 +70,7 @@ class Compared:
     Attributes:
         path: where it is.
         quality: what each image adds to the quality (N,); None if the file has only one view.
-        verdict: the verdict of the doctor; None if nothing was measured yet.
+        diagnosis: that of the doctor; None if nothing was measured yet.
         groups: of the images (N,), if they have any.
         seen: how many of the images have shaped the encoder with their labels.
         solved: whether its last layer was solved after the training.
@@ -78,10 +78,15 @@ class Compared:
 
     path: Path
     quality: Tensor | None
-    verdict: str | None
+    diagnosis: Diagnosis | None
     groups: Tensor | None = None
     seen: int = 0
     solved: bool = False
+
+    @property
+    def verdict(self) -> str | None:
+        """The verdict of the doctor, if there is one."""
+        return None if self.diagnosis is None else self.diagnosis.verdict
 
     @property
     def order(self) -> tuple[bool, float]:
@@ -134,7 +139,8 @@ def compare(
         None if it cannot be judged), ``interval`` (95 %), ``verdict`` of the doctor, and ``tied`` (whether it
         may be as good as the first). ``images`` says on which images runs were compared. ``reliability`` says
         what it costs to choose by this score. If an encoder has seen labels of these images, its ``seen``
-        counts them. ``solved`` marks one whose last layer was solved after the training.
+        counts them. ``solved`` marks one whose last layer was solved after the training. A healthy run
+        that has ended below its start has the ``evidence`` for this.
 
     Raises:
         UsageError: if a path cannot be read, if the images of the runs are missing or differ, or if the files
@@ -187,17 +193,18 @@ def _needs_module(path: Path) -> bool:
     return str(_encoder_of(path).get("name")).startswith(MODULE)
 
 
-def _verdict(path: Path, loaded: LoadedRun) -> str | None:
-    """Return the doctor's verdict on a run, or on it up to a checkpoint."""
+def _diagnosis(path: Path, loaded: LoadedRun) -> Diagnosis | None:
+    """Return the doctor's diagnosis of a run, or of it up to a checkpoint."""
     run = Run(loaded.folder.path)
-    diagnosis = run.diagnosis if path.is_dir() else run.diagnosis_at(loaded.step)
-    return None if diagnosis is None else diagnosis.verdict
+    return run.diagnosis if path.is_dir() else run.diagnosis_at(loaded.step)
 
 
 def _row(one: Compared, first: Compared) -> dict[str, Any]:
     row: dict[str, Any] = {
         "path": str(one.path), "score": None, "interval": None, "verdict": one.verdict, "tied": False,
     }  # fmt: skip
+    if one.diagnosis is not None and one.diagnosis.words == BELOW_START:
+        row["evidence"] = [asdict(item) for item in one.diagnosis.evidence if item.of == "h"]
     if one.seen:
         row["seen"] = one.seen
     if one.solved:
@@ -218,10 +225,10 @@ def _of_files(paths: Sequence[Path]) -> list[Compared]:
     for path in paths:
         views = read_views(path)
         if views is None:
-            found.append(Compared(path, None, of_vectors(path, None).diagnosis.verdict))
+            found.append(Compared(path, None, of_vectors(path, None).diagnosis))
             continue
-        verdict = of_rows(views, views[0].shape[1], "x", {}).diagnosis.verdict
-        found.append(Compared(path, quality_by_image(*views), verdict))
+        diagnosis = of_rows(views, views[0].shape[1], "x", {}).diagnosis
+        found.append(Compared(path, quality_by_image(*views), diagnosis))
         counts[len(views[0])] = path
     if len(counts) > 1:
         (few, first), *_, (many, second) = sorted(counts.items())
@@ -255,7 +262,7 @@ def _of_samples(
         loaded = load_run(path, device, "auto", module=module, any_inputs=True)
         check_size("data", len(seen), loaded.encoder.width)
         quality = view_quality(loaded.encoder, loaded.embedder, seen, called)
-        found.append(Compared(path, quality, _verdict(path, loaded), seen.groups))
+        found.append(Compared(path, quality, _diagnosis(path, loaded), seen.groups))
     return found, {"data": data["name"], "count": len(seen), "views": settings.code, "skipped": []}
 
 
@@ -319,7 +326,7 @@ def _of_runs(
             quality = view_quality(encoder, embedder, seen, preset(VIEWS, embedder.size))
             labelled = seen_images(loaded, source, partition, seen)
             known = seen.groups, int(labelled.sum()), is_solved(loaded.folder, loaded.step)
-            found.append(Compared(path, quality, _verdict(path, loaded), *known))
+            found.append(Compared(path, quality, _diagnosis(path, loaded), *known))
             comparing.advance()
     about = {"data": str(folder_of(source) or source.name), "count": len(seen), "views": VIEWS}
     return found, about | {"skipped": list(map(asdict, dict.fromkeys(skipped)))}

@@ -9,7 +9,7 @@ from typing import Any, Literal, TypeGuard
 
 from stopgrad._utils.own_names import is_reference, own_parts
 from stopgrad._utils.shell import quote, quote_path
-from stopgrad.diagnostics.diagnosis import DISAGREE, NO_FAULT, Diagnosis
+from stopgrad.diagnostics.diagnosis import BELOW_START, DISAGREE, NO_FAULT, Diagnosis
 from stopgrad.diagnostics.remedies import LOOK, OTHER_METHOD, as_flags
 from stopgrad.report import finetuned
 from stopgrad.report.cautions import cautions
@@ -117,6 +117,8 @@ def answer(run: Run) -> Answer:
         said = Answer(
             "open", NO_FAULT, "The encoder is better by one measure, and worse by another.", learned
         )
+    if run.diagnosis.words == BELOW_START:
+        said = replace(said, tone="open", verdict=BELOW_START)
     return replace(said, why=_why(run.diagnosis))
 
 
@@ -302,7 +304,6 @@ def _trained(run: Run) -> str:
 
 def _adapted(run: Run) -> Iterator[str]:
     about, knn = _part(run.summary, "adapted"), run.summary.get("knn")
-    yield from about.get("notes", ())
     if finite(knn):
         yield (
             f"For {100 * knn:.1f} % of {about['test_images']:,} test images, most of the nearest among "
@@ -314,6 +315,7 @@ def _adapted(run: Run) -> Iterator[str]:
         yield NOT_SCORED
     elif "refit" not in about:
         yield "Accuracy needs labels, so look at the most similar images in the report."
+    yield from about.get("notes", ())
     if about.get("labels_used") and "with_labels" not in about.get("refit", ()):  # its notes say so
         yield f"The head was solved with {about['labels_used']:,} labels; the frozen network saw none."
     taken = [one for one in about.get("fast", ()) if one["taken"]]
@@ -424,7 +426,8 @@ def _remedies(run: Run, folder: str, again: str) -> Iterator[Step]:
         command = f"{again} {fix.flags} --out {quote(f'{folder}-{number}')}" if fix.flags else ""
         yield Step(f"{fix.change[0].upper()}{fix.change[1:]}: {fix.effect}.", command)
     # the training can only rescue itself from a fault that it sees before its end
-    if any(fix.flags for fix in fixes) and (run.diagnosis.first_bad_step is not None):
+    is_new = run.settings.get("on_collapse") != "rescue"
+    if is_new and any(fix.flags for fix in fixes) and run.diagnosis.first_bad_step is not None:
         command = f"{again} --on-collapse rescue --out {quote(f'{folder}-rescued')}"
         yield Step("Or let the training make such changes itself when it fails.", command)
 

@@ -12,7 +12,6 @@ from stopgrad.diagnostics.series import Series
 from stopgrad.diagnostics.verdict import judge
 from stopgrad.errors import UsageError
 from stopgrad.report import sections
-from stopgrad.report.answer import NO_FAULT
 from stopgrad.report.figures.bars import threshold_bars
 from stopgrad.report.figures.evidence import evidence_figure
 from stopgrad.report.figures.spectra import cumulative_spectrum
@@ -66,9 +65,7 @@ def render(diagnosis: Diagnosis, source: Mapping[str, Any], series: Sequence[Ser
         (name, sections.text(source[key])) for key, name in SOURCE.items() if source.get(key) is not None
     ]
     header = (
-        f"<h1>Diagnosis <small>of {path}</small></h1>"
-        + sections.badge(diagnosis.verdict)
-        + sections.fact_list(facts)
+        f"<h1>Diagnosis <small>of {path}</small></h1>" + sections.badge(diagnosis) + sections.fact_list(facts)
     )
     is_training = source.get("kind") in ("run", "readings")
     pictures = course(diagnosis, series) if is_training else _vectors(diagnosis, source)
@@ -79,8 +76,7 @@ def render(diagnosis: Diagnosis, source: Mapping[str, Any], series: Sequence[Ser
 def findings(diagnosis: Diagnosis, pictures: str) -> str:
     """Return the verdict with its confidence and cause, the `pictures` (HTML), the evidence and remedies."""
     since = "" if diagnosis.first_bad_step is None else f"since step {diagnosis.first_bad_step:,}, "
-    verdict = NO_FAULT if diagnosis.verdict == "healthy" else diagnosis.verdict
-    lead = f"<b>{escape(verdict)}</b>, {since}confidence {diagnosis.confidence:.2f}"
+    lead = f"<b>{escape(diagnosis.words)}</b>, {since}confidence {diagnosis.confidence:.2f}"
     cause = f"<p>Cause: {escape(diagnosis.cause)}.</p>" if diagnosis.cause else ""
     nodes = f"<p>{NODES}</p>" if "p" in diagnosis.measures else ""
     return f"<p>{lead}.</p>{cause}{nodes}" + pictures + _evidence(diagnosis) + _fixes(diagnosis)

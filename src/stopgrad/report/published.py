@@ -18,6 +18,7 @@ class Comparison(NamedTuple):
         says: on which images the two were compared, and the difference.
         rows: for each of the two its name, score, image size and speed, under the headings ``head``.
         leading: whether the difference is stated on the first screen.
+        differs: why the report has another accuracy for the frozen network too; empty if it has none.
     """
 
     outcome: Outcome | None
@@ -25,6 +26,7 @@ class Comparison(NamedTuple):
     head: tuple[str, ...]
     rows: list[tuple[str, ...]]
     leading: bool = True
+    differs: str = ""
 
 
 def comparison(run: Run) -> Comparison | None:
@@ -56,7 +58,21 @@ def comparison(run: Run) -> Comparison | None:
     head = ("network", "kNN accuracy" if labelled else "quality", "pixels", "images / s")
     scored = (run.summary.get("adapted") or run.summary).get("test_images") or 0
     leading = not labelled or found["test_images"] >= min(ENOUGH, scored)
-    return Comparison(outcome if labelled and leading else None, says, head, rows, leading)
+    return Comparison(
+        outcome if labelled and leading else None, says, head, rows, leading, _differs(run, found)
+    )
+
+
+def _differs(run: Run, found: JsonObject) -> str:
+    name, before = run.before
+    here, there = (100 * (score or 0) for score in (found["frozen"]["score"], before.get("knn")))
+    if found["measure"] != "knn" or not there or "untrained" in name or f"{here:.1f}" == f"{there:.1f}":
+        return ""
+    return (
+        f"The frozen network has {here:.1f} % here, as you would run it yourself, and on this sample. Above, "
+        f'"{name}" has {there:.1f} %: there it gets the images as the run prepares them, and all that the '
+        "run is scored on."
+    )
 
 
 def _of_speeds(found: JsonObject) -> Comparison:

@@ -16,11 +16,13 @@ from PIL import Image
 
 from stopgrad._utils.files import JsonObject
 from stopgrad._utils.shell import quote, quote_path
+from stopgrad.diagnostics.diagnosis import Diagnosis
 from stopgrad.report import answer
 from stopgrad.report.answer import finite
 from stopgrad.report.figures.curves import MEASURES, NODES
 from stopgrad.report.finetuned import NO_ACCURACY
 from stopgrad.report.published import comparison
+from stopgrad.report.rescues import rescues
 from stopgrad.report.unscored import NOT_SCORED
 from stopgrad.stored.run import Evaluation, Run, SideBySide
 
@@ -57,6 +59,7 @@ def header(run: Run) -> str:
         f'<p class="note about">{what}</p>'
         f'<h1><span class="badge {said.tone}">{escape(said.verdict)}</span> {escape(said.headline)}</h1>'
         f'<div class="first"><div>{_paragraph(said.why)}{_paragraph(said.learned)}{_difference(run)}'
+        f"{''.join(map(_paragraph, rescues(run)))}"
         f"{'' if run.adapted else _accuracies(run)}{_first_neighbours(run)}</div>"
         f"<div><h2>What now?</h2>{''.join(map(_step, steps))}</div></div>"
     )
@@ -75,7 +78,8 @@ def published(run: Run) -> str:
     if (compared := comparison(run)) is None:
         return ""
     rows = [[escape(cell) for cell in row] for row in compared.rows]
-    return _paragraph(compared.says) + table(compared.head, rows, numbers=(1, 2, 3))
+    listed = table(compared.head, rows, numbers=(1, 2, 3))
+    return _paragraph(compared.says) + listed + (note(escape(compared.differs)) if compared.differs else "")
 
 
 def _data(run: Run) -> str:
@@ -115,10 +119,11 @@ def _step(step: answer.Step) -> str:
     return f"<p>{escape(step.why)}</p>" + (f"<pre tabindex='0'>{words}</pre>" if words else "")
 
 
-def badge(verdict: str) -> str:
+def badge(found: Diagnosis) -> str:
     """The verdict in its colour, and what it means."""
-    tone, name = ("good", answer.NO_FAULT) if verdict == "healthy" else ("bad", verdict)
-    return f'<p><span class="badge {tone}">{escape(name)}</span> {escape(answer.MEANING[verdict])}</p>'
+    tone = "bad" if found.verdict != "healthy" else "good" if found.words == answer.NO_FAULT else "open"
+    meaning = answer.MEANING[found.verdict]
+    return f'<p><span class="badge {tone}">{escape(found.words)}</span> {escape(meaning)}</p>'
 
 
 def about(run: Run) -> str:

@@ -15,7 +15,13 @@ from numpy.typing import NDArray
 from stopgrad._utils.files import JsonObject, json_lines
 from stopgrad._utils.paths import local_input
 from stopgrad._utils.shell import quote
-from stopgrad.diagnostics.before_after import Change, changes_on_test, changes_on_validation, with_changes
+from stopgrad.diagnostics.before_after import (
+    Change,
+    changes_on_test,
+    changes_on_validation,
+    with_changes,
+    with_small_fall,
+)
 from stopgrad.diagnostics.diagnosis import COLLAPSES, Diagnosis, Reading
 from stopgrad.diagnostics.doctor import examine
 from stopgrad.diagnostics.remedies import SUSPECTED
@@ -320,6 +326,7 @@ class Run:
         return {
             **(starts[-1]["facts"] if starts else unlogged_facts(self.settings)),
             "settings": self.settings,
+            "rescues": [rescue["fix"] for rescue in self.summary.get("rescues") or ()],
         }
 
     @cached_property
@@ -339,8 +346,9 @@ class Run:
             return replace(self._stopped_for, measures=found.measures)
         if found.verdict not in ("healthy", "nothing-learned"):
             return found
-        found = with_changes(found, self.changes_with(summary), readings, self.facts)
-        return replace(found, fixes=()) if self.adapted else found
+        changes = self.changes_with(summary)
+        found = with_changes(found, changes, readings, self.facts)
+        return replace(found, fixes=()) if self.adapted else with_small_fall(found, changes)
 
     def changes_with(self, summary: JsonObject) -> list[Change]:
         """Compare the last weights of an ended run with the first: on test images if both were.

@@ -1,4 +1,4 @@
-"""Rescue a failed run: go back to its last healthy checkpoint and continue with changed settings."""
+"""Rescue a failed run: train it again with changed settings."""
 
 import json
 from collections.abc import Mapping
@@ -12,11 +12,8 @@ from stopgrad.config.schema import RunSettings, apply_changes, validate
 from stopgrad.diagnostics.diagnosis import Diagnosis, Fix
 from stopgrad.diagnostics.remedies import changes_of
 from stopgrad.errors import UsageError
-from stopgrad.methods.method import Learner
 from stopgrad.migrations.settings import migrate_settings
-from stopgrad.runs.build import follow_online
 from stopgrad.runs.whereabouts import present_settings
-from stopgrad.stored.checkpoint import Checkpoint
 from stopgrad.stored.formats import KEY, RESCUES, SETTINGS
 from stopgrad.stored.run import RunFolder
 
@@ -70,18 +67,3 @@ def write_rescues(folder: RunFolder, rescues: list[Rescue], settings: Mapping[st
     """Save the rescues of a run and its original settings."""
     content = {"settings": SETTINGS.stamped(settings), "rescues": [asdict(rescue) for rescue in rescues]}
     write_text(folder.rescues, to_json(RESCUES.stamped(content), indent=2) + "\n")
-
-
-def transplant(content: Checkpoint, learner: Learner) -> Checkpoint:
-    """Adapt a checkpoint from before a rescue to the learner after it.
-
-    Weights are kept if the new learner has one with the same name and shape. All others start fresh, and a
-    new target network starts as a copy of the online network. The state of the optimiser is dropped, because
-    it comes from the failed training.
-    """
-    fresh = learner.state_dict()
-    kept = {key: w for key, w in content["learner"].items() if key in fresh and w.shape == fresh[key].shape}
-    learner.load_state_dict({**fresh, **kept})
-    if not any(key.startswith("target.") for key in kept):
-        follow_online(learner)
-    return {**content, "learner": learner.state_dict(), "optimizer": None}

@@ -13,7 +13,6 @@ from stopgrad.training.rescue import (
     Rescue,
     first_fix,
     read_rescues,
-    transplant,
     write_rescues,
 )
 from stopgrad.training.session import Session
@@ -44,6 +43,11 @@ class Judge(Callback):
     def __init__(self, session: Session, folder: RunFolder) -> None:
         self._session, self._folder = session, folder
 
+    def on_train_start(self, trainer: Trainer) -> None:
+        if trainer.settings.on_collapse == "rescue":
+            tried = [rescue.fix for rescue in read_rescues(self._folder)[0]]
+            trainer.monitor.facts["rescues"] = trainer.fabric.broadcast(tried)
+
     def on_epoch_end(self, trainer: Trainer) -> None:
         trainer.must_save |= trainer.settings.on_collapse != "warn"
 
@@ -65,9 +69,10 @@ class Judge(Callback):
 def rescued(
     session: Session, folder: RunFolder, found: Diagnosis, step: int
 ) -> tuple[Session, Checkpoint | None]:
-    """Go back to the last healthy checkpoint and apply the first remedy.
+    """Apply the first remedy, and start again.
 
-    With new views it starts again, because the quality before training was measured on the old ones.
+    A collapse harms the weights long before it can be measured, and they do not recover. Only a run that has
+    diverged goes on from its last healthy checkpoint.
 
     The failed checkpoint is deleted first. If the process is then killed, the run has to start again, but
     it never mixes old weights with new settings.
@@ -77,11 +82,12 @@ def rescued(
     """
     fix = first_fix(found, session.settings)
     assert fix is not None
-    checkpoint = None if "views" in fix[1] else _last_healthy(folder, found)
+    goes_on = found.verdict in ("diverged", "nan-ahead") and fix[1].keys() <= {"optimizer", "precision"}
+    checkpoint = _last_healthy(folder, found) if goes_on else None
     failed, settings = session.settings, apply_changes(session.settings, fix[1])
     session = Session.open(settings, session.fabric, session.start, session.seen_labels, session.module)
     if checkpoint is not None:
-        checkpoint = transplant(checkpoint, session.learner)
+        checkpoint = {**checkpoint, "optimizer": None}  # its momentum comes from the failed training
     if session.fabric.is_global_zero:
         folder.checkpoint.unlink(missing_ok=True)
         if checkpoint is None:
