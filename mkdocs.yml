@@ -138,8 +138,6 @@ nav:
       - measurements/map.md
       - measurements/checking.md
       - measurements/shares.md
-      - measurements/shift.md
-      - measurements/landsat.md
       - measurements/objects.md
       - measurements/adapt.md
       - measurements/ablation.md
@@ -147,11 +145,11 @@ nav:
       - measurements/one_core.md
       - measurements/gpu.md
       - measurements/accuracy.md
-      - measurements/pretrained.md
       - measurements/diagnosis.md
       - measurements/forecasts.md
       - measurements/folders.md
       - measurements/speed.md
+      - measurements/earlier.md
   - Research:
       - Theory:
           - theory/README.md

@@ -8,10 +8,8 @@ For each set, FOLDER/NAME/photos has images whose names are CLASS--ANYTHING. Run
     stopgrad embed run --data photos --out vectors.npz
 
 The benchmark itself passes none of the images through a network. Stored results of other sets are kept.
---write also replaces the tables in docs/measurements/ablation.md.
 """
 
-import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
@@ -27,9 +25,7 @@ from sklearn.linear_model import LogisticRegression
 from torch import Tensor
 from torch.nn.functional import normalize
 
-from benchmarks.adapt.tables import SETS, UNSEEN
-from benchmarks.harness import ROOT, load, machine, markdown, options, save
-from stopgrad._utils.files import write_text
+from benchmarks.harness import load, machine, markdown, options, save
 from stopgrad.adaptation import head, joining
 from stopgrad.adaptation._solving import choose_features, fit_head
 from stopgrad.adaptation.features import pool_of
@@ -297,29 +293,6 @@ def gain(sets: Mapping[str, Scores], step: str, scores: slice) -> str:
     return f"{np.mean(gains):+z.1f} ({min(gains):z.1f} to {max(gains):z.1f})"
 
 
-def write_manual(results: Mapping[str, Mapping[str, Scores]]) -> None:
-    """Replace what stands between ``<!-- NAME -->`` and ``<!-- end -->`` in "How it works"."""
-    adapted = results["300 images"]
-    of_heads, of_classifiers = [["step", *HEAD_TASKS]], [["step", *CLASSIFIER_TASKS]]
-    for step in steps_of(adapted):
-        scores = slice(2, 3) if step == "rotating the later axes" else slice(0, 2)
-        of_heads.append([step, *(gain(results[task], step, scores) for task in HEAD_TASKS)])
-    for step in steps_of(results["few labels"]):
-        gains = [gain(results[task], step, slice(1, 2)) for task in CLASSIFIER_TASKS]
-        of_classifiers.append([step, *gains])
-    names, tuned = ", ".join(SETS.get(name, name) for name in adapted), adapted.keys() - UNSEEN
-    made = {
-        "sets": f"There are {len(adapted)} sets, of which {len(tuned)} served to tune `adapt`: {names}.\n",
-        "head": markdown(of_heads),
-        "classifier": markdown(of_classifiers),
-    }
-    path = ROOT / "docs/measurements/ablation.md"
-    text = path.read_text(encoding="utf-8")
-    for name, content in made.items():
-        text = re.sub(rf"(?s)(<!-- {name} -->).*?(<!-- end -->)", rf"\1\n\n{content}\n\2", text)
-    write_text(path, text)
-
-
 def main() -> None:
     parts, parser = {"head": of_head, "classifier": of_classifier}, options(__doc__)
     parser.add_argument("folder", type=Path)
@@ -334,8 +307,6 @@ def main() -> None:
             if given.write:
                 save("ablation", page(results), results)
     print(page(results))
-    if given.write:
-        write_manual(results)
 
 
 if __name__ == "__main__":

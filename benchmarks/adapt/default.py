@@ -61,16 +61,16 @@ def cheap(run: Path, ids: list[str], full: np.ndarray) -> tuple[np.ndarray, bool
     return vectors.numpy(), predicted >= max(LEAST, Run(run).summary["adapted"]["published_share"])
 
 
-def frozen(folder: Path, ids: list[str], file: Path) -> np.ndarray:
+def frozen(folder: Path, ids: list[str], file: Path, name: str = DINO) -> np.ndarray:
     """Return DINOv2's vectors, with the preprocessing of transformers and our precision."""
     if not file.exists():
         from transformers import AutoImageProcessor
 
-        prepare, network = AutoImageProcessor.from_pretrained(DINO), Published.of(f"hf:{DINO}", None).frozen()
+        prepare, network = AutoImageProcessor.from_pretrained(name), Published.of(f"hf:{name}", None).frozen()
         precision = frozen_precision("auto", CPU)
         network = network._replace(mean=(0.0,) * 3, std=(1.0,) * 3, precision=precision).on(CPU)
         batches = (ids[start : start + BATCH] for start in range(0, len(ids), BATCH))
-        images = ([Image.open(folder / name).convert("RGB") for name in batch] for batch in batches)
+        images = ([Image.open(folder / one).convert("RGB") for one in batch] for batch in batches)
         with freed_memory_kept():
             made = [network(prepare(some, return_tensors="pt").pixel_values).float() for some in images]
         np.save(file, torch.cat(made).numpy())
