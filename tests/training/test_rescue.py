@@ -13,7 +13,8 @@ from hypothesis import strategies as st
 from stopgrad.config.parse import assignment, merge
 from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import apply_changes, facts_of
-from stopgrad.diagnostics.diagnosis import VERDICTS, Diagnosis
+from stopgrad.diagnostics.diagnosis import VERDICTS, Diagnosis, Reading
+from stopgrad.diagnostics.doctor import failure
 from stopgrad.diagnostics.remedies import CHANGES, FIRST, FIXES, fixes_for
 from stopgrad.diagnostics.rules import RULES
 from stopgrad.methods.catalog import CATALOG
@@ -149,6 +150,22 @@ def test_a_centred_target_needs_no_predictor():
 def test_every_remedy_of_settings_is_one_of_the_doctors():
     named = {fix for fixes in (*FIXES.values(), FIRST.values()) for fix in fixes}
     assert set(CHANGES) <= named
+
+
+@pytest.mark.parametrize(("broken", "verdict", "sound"), [
+    ({"method": "simsiam-mirror"}, "dimensional-collapse", {"method": "simsiam"}),
+    ({"method": "simsiam-symmetric-predictor"}, "predictor-collapse", {"method": "simsiam"}),
+    ({"method": "byol", "target": {"tau": 1.0}}, "frozen-target", {"method": "byol"}),
+    ({"method": "simsiam", "distance": "euclidean", "optimizer": {"lr": 10.0}}, "diverged",
+     {"method": "simsiam", "optimizer": {"lr": 0.05}}),
+])  # fmt: skip
+def test_the_only_remedy_of_a_planted_fault_gives_the_sound_method(broken, verdict, sound):
+    settings = resolve(broken)
+    facts = {**facts_of(settings), "settings": settings.model_dump(mode="json")}
+    diagnosis = failure(verdict, (), [Reading(1, {})], facts)
+    assert len(diagnosis.fixes) == 1
+    mended = apply_changes(settings, first_fix(diagnosis, settings)[1])
+    assert mended.model_dump(exclude={"method"}) == resolve(sound).model_dump(exclude={"method"})
 
 
 def rescues_of(path):

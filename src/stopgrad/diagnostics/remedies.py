@@ -52,6 +52,7 @@ _NOT_COMPUTED = "predictor.after_step is never called"
 NO_CENTRING = f"{SUSPECTED} the teacher's output, which is not centred ({CARON}, section 5.3)"
 NO_SHARPENING = f"{SUSPECTED} the teacher's temperature, which is too high ({CARON}, section 5.3)"
 OTHER_PAIRING = f"{SUSPECTED} the pairing or the gradient, which is not SimSiam's ({ZHANG}, Tables 2 and 4)"
+UNNORMALISED = f"{SUSPECTED} the loss, which does not normalise the vectors ({ZHANG}, section 4)"
 NOT_HELD = "this part has a gradient, but no optimiser updates it"
 
 CLOSED_FORM = ("spectral", "partitioned", "optimal")
@@ -107,6 +108,11 @@ LOWER_LR = Fix(
     f"{CHEN}, section 4",
 )
 USUAL_LR = Fix("use a learning rate like those of published recipes", LOWER_LR.effect)
+NORMALISE = Fix(
+    "compare the vectors by their cosine, at a learning rate like those of published recipes",
+    "their length no longer counts; a lower rate alone can turn the divergence into a collapse",
+    "benchmarks/diagnosis/remedies.py",
+)
 DECORRELATE = Fix(
     "with Barlow Twins, multiply the weight of the correlations between dimensions (lambda) by 10",
     "correlated dimensions cost more; the usual weight is meant for thousands of them",
@@ -282,9 +288,10 @@ FIRST = {
     NO_CENTRING: CENTRE,
     NO_SHARPENING: SHARPEN,
     OTHER_PAIRING: OTHER_VIEW,
+    UNNORMALISED: NORMALISE,
 }
 """The fix for each cause."""
-SUFFICIENT = (NO_STOP_GRADIENT, NO_PREDICTOR, WEIGHT_DECAY, OTHER_PAIRING, FAR_TOO_FAST)
+SUFFICIENT = (NO_STOP_GRADIENT, NO_PREDICTOR, WEIGHT_DECAY, OTHER_PAIRING, FAR_TOO_FAST, UNNORMALISED)
 """Causes that make a run fail on their own. While they remain, no other fix helps."""
 
 
@@ -302,6 +309,9 @@ def cause_of(
     if facts.get("blank"):
         return BLANK
     if verdict in ("diverged", "nan-ahead"):
+        is_learned = facts.get("predictor", "identity") not in ("identity", *CLOSED_FORM)
+        if is_learned and _normalised(facts.get("settings") or {}):
+            return UNNORMALISED
         return _beyond_recipes(facts, readings)
     if verdict == "normalisation-leak" and (readings[-1].step or 0) < SETTLED:
         return _beyond_recipes(facts, readings) or UNSETTLED
@@ -541,6 +551,11 @@ def _usual_rate(settings: Settings) -> dict[str, Any]:
     return {"optimizer": {"lr": float(f"{highest / 10:.2g}")}} if optimizer.get("lr", 0) > highest else {}
 
 
+def _normalised(settings: Settings) -> dict[str, Any]:
+    is_raw = _kind(settings, "distance") == "euclidean"
+    return {"distance": {"kind": "cosine"}, **_usual_rate(settings)} if is_raw else {}
+
+
 def _is_paired_to_collapse(settings: Settings) -> bool:
     """Whether the key passes the predictor, or the gradient lacks both of SimSiam's extra parts."""
     gradient = _part(settings, "gradient")
@@ -604,6 +619,7 @@ CHANGES: dict[Fix, Callable[[Settings], dict[str, Any]]] = {
     LAST_BN: _last_norm,
     LOWER_LR: _lower_rate,
     USUAL_LR: _usual_rate,
+    NORMALISE: _normalised,
     HIGHER_LR: lambda own: _scaled_rate(own, 10),
     CLIP: lambda own: {"optimizer": {"clip": 1.0}} if _part(own, "optimizer").get("clip") is None else {},
     FULL: lambda own: {"precision": "fp32"} if own.get("precision") != "fp32" else {},
