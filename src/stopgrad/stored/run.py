@@ -323,10 +323,11 @@ class Run:
     def facts(self) -> JsonObject:
         """Facts about the method for `stopgrad.diagnostics.examine`."""
         starts = self._of_kind("start")
+        tried = [rescue["fix"] for rescue in self.summary.get("rescues") or ()]
         return {
             **(starts[-1]["facts"] if starts else unlogged_facts(self.settings)),
             "settings": self.settings,
-            "rescues": [rescue["fix"] for rescue in self.summary.get("rescues") or ()],
+            **({"rescues": tried} if tried else {}),
         }
 
     @cached_property
