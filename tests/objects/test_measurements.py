@@ -78,18 +78,18 @@ def test_a_table_that_does_not_fit(head, line, keys, says):
 
 
 def test_another_classifiers_guesses_are_no_measurements():
-    head = "file,object,p_red,Class probability,prediction,pH,probe_mean"
-    assert read(head, "{f},{n},{n},{n},{n},{n},{n}").names == ["pH", "probe_mean"]
+    head = "file,object,p_red,Class probability,ProbRed,prediction,pH,probe_mean,p_ERK"
+    assert read(head, "{f},{n},0.{n}" + ",{n}" * 6).names == ["pH", "probe_mean", "p_ERK"]
 
 
-def imagejs(keys, shuffled=False):
-    write_study(2)
+def imagejs(keys, shuffled=False, last="X", **study):
+    write_study(**{"count": 2} | study)
     rows = [
         (at, f"{file}.png:00{number}-0040", 100 * int(file[1]) + number, CENTRES[number - 1][0])
         for at, (file, number) in enumerate(keys, 1)
     ]
     rows.append((len(rows) + 1, "Mean", 3, 3))
-    write_rows("Results.csv", [(" ", "Label", "Area", "X"), *(rows[::-1] if shuffled else rows)])
+    write_rows("Results.csv", [(" ", "Label", "Area", last), *(rows[::-1] if shuffled else rows)])
     return read_measurements(Path("Results.csv"), found("masks").images.store)
 
 
@@ -105,3 +105,25 @@ def test_imagejs_results_with_a_lost_row_or_in_another_order_are_refused():
         imagejs(KEYS[1:])
     with pytest.raises(UsageError, match="'X' does not say where"):
         imagejs([KEYS[at] for at in np.random.default_rng(0).permutation(24)])
+
+
+def test_the_order_is_checked_in_every_image():
+    with pytest.raises(UsageError, match=r"'BX' does not say where.* in f1\.png"):
+        imagejs(KEYS[:12] + KEYS[13:] + KEYS[12:13], last="BX")
+
+
+def test_the_order_is_checked_in_images_with_a_few_objects():
+    study, keys = {"count": 4, "ids": range(1, 5)}, [(f"f{at // 4}", at % 4 + 1) for at in range(16)]
+    assert imagejs(keys, **study).values[:, 0].tolist() == [100 * (at // 4) + at % 4 + 1 for at in range(16)]
+    with pytest.raises(UsageError, match="'X' does not say where"):
+        imagejs([(file, number % 4 + 1) for file, number in keys], **study)
+
+
+def test_a_deleted_row_does_not_shift_the_others_of_the_only_image():
+    with pytest.raises(UsageError, match="11 rows for the 12 objects of f0"):
+        imagejs(KEYS[:10] + KEYS[11:12], count=1)
+
+
+def test_the_order_of_a_mask_is_not_assumed_without_positions():
+    with pytest.raises(UsageError, match="measure the centroid too"):
+        imagejs(KEYS, last="Mean")

@@ -21,6 +21,7 @@ from stopgrad.data.labels.shapes.positions import is_number
 from stopgrad.data.labels.tables.spreadsheet import LOOKED_AT, TITLES, Row, read_text, rows_of
 from stopgrad.data.labels.tables.table_columns import OBJECT_IDS, heading
 from stopgrad.data.labels.tables.workbook import read_sheets
+from stopgrad.data.objects.formats import rois
 from stopgrad.data.objects.formats.tables import SUMMARY, image_in
 from stopgrad.data.objects.outlines import own_id
 from stopgrad.data.objects.store import Objects
@@ -53,11 +54,9 @@ _ABOUT_THE_STUDY = {
     "frame",
 }  # fmt: skip
 """With such a word in its heading, a column says where an object is from, not what it is like."""
-_GUESS = re.compile(
-    r"^p[_(]|(^|[\W_])(prob|proba|probabilit(y|ies)|pred|predicted|prediction)([\W_]|$)", re.I
-)
-"""The heading of what another classifier has made of an object. It may have learned the very labels."""
-_ACROSS = re.compile(r"(location|areashape)?(x|xm|centerx|centroidx|centroid1)(µm|px)?")
+_GUESSES = {"prob", "proba", "probability", "probabilities", "pred", "predicted", "prediction"}
+"""With such a word, it is what another classifier has made of an object. That may know the very labels."""
+_ACROSS = re.compile(r"(location|areashape)?(x|xm|bx|centerx|centroidx|centroid1)(µm|px)?")
 _NO_VALUE = EMPTY | {"inf", "-inf", "infinity", "-infinity", "none", "#div/0!"}
 
 
@@ -96,6 +95,11 @@ def _read(rows: Iterator[Row], objects: Objects) -> Measurements:
     header, body = _header(rows)
     if _is_imagejs(header, body):
         header, body = ["object", "file", *header[2:]], _numbered(body, objects)
+        if objects.sources.format is not rois and not any(_ACROSS.fullmatch(heading(one)) for one in header):
+            raise UsageError(
+                "nothing shows which object a row is about; measure the centroid too (Analyze > Set "
+                "Measurements), or add a column 'object'"
+            )
     keys, lines = list(map(heading, header)), [line for line, _ in body]
     columns = [[cells[at] if at < len(cells) else "" for _, cells in body] for at in range(len(header))]
     numbered = next(keys.index(key) for key in _IDS if key in keys)
@@ -106,8 +110,8 @@ def _read(rows: Iterator[Row], objects: Objects) -> Measurements:
     for at, title in enumerate(header):
         if at in (named, numbered) or not title:
             continue
-        is_about_object = (_PLACES | _ABOUT_THE_STUDY).isdisjoint(words(title)) and not (
-            _GUESS.search(title) or re.fullmatch(r"(number)?(image|object)number", keys[at])
+        is_about_object = (_PLACES | _ABOUT_THE_STUDY | _GUESSES).isdisjoint(words(title)) and not (
+            re.fullmatch(r"(number)?(image|object)number", keys[at])
         )
         if not is_about_object and not _ACROSS.fullmatch(keys[at]):
             left_out.append(title)
@@ -118,7 +122,8 @@ def _read(rows: Iterator[Row], objects: Objects) -> Measurements:
         )
         if not is_about_object:
             _check_places(values, title, objects)
-        if not is_about_object or np.isnan(values).all():
+        is_guess = title.lower().startswith(("p_", "p(")) and not (values > 1).any()  # unlike p_ERK
+        if not is_about_object or is_guess or np.isnan(values).all():
             left_out.append(title)
         elif found.setdefault(title, values) is not values:
             raise UsageError(f"two columns are called '{some([title])}'; rename one")
@@ -170,14 +175,14 @@ def _numbered(body: list[Row], objects: Objects) -> list[Row]:
     scenes, seen = [scene_of[file] for file in files], Counter[int]()
     has = set(zip(objects.scene.tolist(), objects.own_ids, strict=True))
     counts, rows = Counter(objects.scene.tolist()), Counter(scenes)
+    if wrong := [scene for scene in counts if rows[scene] not in (0, counts[scene])]:
+        raise UsageError(
+            f"has {counted(rows[wrong[0]], 'row')} for the {counted(counts[wrong[0]], 'object')} of "
+            f"{objects.files.name(wrong[0])}; measure each once, or add a column 'object'"
+        )
     if any(
         scene in counts and (scene, number) not in has for scene, number in zip(scenes, numbers, strict=True)
     ):
-        if wrong := [scene for scene in counts if rows[scene] not in (0, counts[scene])]:
-            raise UsageError(
-                f"has {counted(rows[wrong[0]], 'row')} for the {counted(counts[wrong[0]], 'object')} of "
-                f"{objects.files.name(wrong[0])}; measure each once, or add a column 'object'"
-            )
         for at, scene in enumerate(scenes):
             seen[scene] += 1
             numbers[at] = str(seen[scene])
@@ -272,12 +277,24 @@ def _tells_the_place(values: NDArray[np.float32], objects: Objects) -> bool:
 
 
 def _check_places(across: NDArray[np.float32], title: str, objects: Objects) -> None:
-    """Raise `UsageError` if the positions (N,) in a table have nothing to do with those of its objects."""
+    """Raise `UsageError` if the positions (N,) in a table have nothing to do with those of its objects.
+
+    Each image is checked. Those with only a few objects are checked together.
+    """
     rows = np.flatnonzero(np.isfinite(across))
-    rows = rows[objects.scene[rows] == np.bincount(objects.scene[rows], minlength=1).argmax()]
-    pair = across[rows], objects.boxes(rows)[:, ::2].mean(1)
-    if len(rows) >= 10 and all(one.std() for one in pair) and abs(np.corrcoef(*pair)[0, 1]) < 0.8:
-        raise UsageError(
-            f"'{some([title])}' does not say where the objects with these numbers are; the table seems to "
-            "number them in another way, or to be of another segmentation"
-        )
+    pairs = np.column_stack([across[rows], objects.boxes(rows)[:, ::2].mean(1)])
+    scenes, starts = np.unique(objects.scene[rows], return_index=True)
+    many, few = list[tuple[str, np.ndarray]](), list[np.ndarray]()
+    for scene, own in zip(scenes.tolist(), np.split(pairs, starts[1:]), strict=False):
+        if len(own) >= _FEWEST:
+            many.append((f" in {objects.files.name(scene)}", own))
+        else:
+            few.append(own - own.mean(0))
+    for where, own in many + (
+        [("", np.concatenate(few))] if sum(map(len, few)) - len(few) >= _FEWEST else []
+    ):
+        if np.ptp(own, axis=0).all() and abs(np.corrcoef(own.T)[0, 1]) < 0.8:
+            raise UsageError(
+                f"'{some([title])}' does not say where the objects with these numbers are{where}; the table "
+                "seems to number them in another way, or to be of another segmentation"
+            )
