@@ -115,6 +115,15 @@ def test_the_regions_of_discs_and_of_a_far_larger_object():
     assert [core / own, (own + inner + outer) / own] == pytest.approx([1 / 4, 4], rel=0.25)
 
 
+def test_an_object_at_the_edge_has_no_mirror_image_in_its_rim():
+    discs = disc(2, 30) + 2 * disc(60, 87) + 3 * disc(117, 2)
+    save("fields/f0.png", np.where(discs, 255, 0).astype(np.uint8))
+    save("masks/f0.png", discs.astype(np.uint8))
+    windows, regions = read_cutouts(found("masks").images, np.arange(3), 17, 48)
+    rims = regions[:, 2:].sum(1)
+    assert ((windows[:, 0] * rims).sum((1, 2)) / rims.sum((1, 2))).max() < 0.05
+
+
 def test_measurements_are_those_of_their_definitions_and_no_turn_changes_them():
     write_study(1)
     windows, regions = read_cutouts(found("masks").images, np.arange(3), 17, 48)
