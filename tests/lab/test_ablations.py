@@ -149,6 +149,14 @@ def test_each_method_keeps_its_views_and_the_table_has_their_cost(made_up):
     assert [row[-1] for row in result["shown"][0]] == ["passes", "4", "2", "2", "5"]
 
 
+def test_a_method_keeps_its_views_while_those_of_the_others_vary(made_up):
+    own = sg.Method(target="ema", views=lambda image: image / 255)
+    vary = {"views": ["mild", "moderate"]}
+    result = sg.sweep(method={"own": own, "simsiam": "simsiam"}, vary=vary, seeds=1, quiet=True)
+    views = [trial.arguments["views"] for trial in made_up]
+    assert (views[0]["kind"], views[1:], len(result.rows)) == ("own", vary["views"], 3)
+
+
 def test_a_method_with_a_mask_gives_all_the_same_transformer(made_up, draw):
     for number in range(24):
         (folder := Path("photos", "ab"[number % 2])).mkdir(parents=True, exist_ok=True)

@@ -125,7 +125,7 @@ class Grid:
             changes = merge({"encoder": own, "view_scale": 1.0}, changes)
         if ablate:
             changes = merge({"evaluation": {"spectra": True}}, changes)
-        keeping = _keeping_views(imported, changes)
+        keeping = _keeping_views(imported, [changes.get("views"), *axes.get("views", ())])
         has_mask = any(map(_has_mask, imported.values()))
         written = {} if config is None else read_yaml(Path(config))
         written = {} if "method" in written else written  # else its parts are those of that method alone
@@ -153,6 +153,8 @@ class Grid:
         def plain(method: str, values: Mapping[str, Any]) -> Variant:
             without = lacking(method, values)
             own = {path: value for path, value in values.items() if path not in without}
+            if method in keeping:
+                own.pop("views", None)
             return variant(
                 method, own | {ABLATION: NOTHING} if ablate else own, settings_of(method, own, without)
             )
@@ -236,13 +238,14 @@ class Grid:
         return list(dict.fromkeys(found))
 
 
-def _keeping_views(methods: Mapping[str, Mapping[str, Any]], changes: Mapping[str, Any]) -> list[str]:
-    """Return the methods whose own views stay, although ``changes`` has views for the other methods."""
-    own, shared = [name for name, method in methods.items() if "views" in method], changes.get("views")
-    is_whole = shared is not None and (not isinstance(shared, Mapping) or bool({"kind", "first"} & {*shared}))
-    if is_whole and "view_roles" in with_own_code({"views": shared}):  # these would replace a method's roles
+def _keeping_views(methods: Mapping[str, Mapping[str, Any]], shared: Sequence[Any]) -> list[str]:
+    """Return the methods whose own views stay, although the other methods get one of the ``shared`` views."""
+    own = [name for name, method in methods.items() if "views" in method]
+    given = [one for one in shared if one is not None]
+    whole = [one for one in given if (not isinstance(one, Mapping) or {"kind", "first"} & {*one})]
+    if any("view_roles" in with_own_code({"views": one}) for one in whole):  # these would replace its roles
         own = [name for name, method in methods.items() if name in own or _roles_of(method)]
-    if not own or not is_whole or len(own) == len(methods):
+    if not own or not whole or len(own) == len(methods):
         return []
     note(f"views applies only to {', '.join(name for name in methods if name not in own)}")
     return own
