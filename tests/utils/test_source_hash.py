@@ -284,3 +284,11 @@ def test_the_code_of_a_traced_module_counts():
         return source_hash(torch.jit.trace(nn.Sequential(nn.LeakyReLU(slope)), torch.zeros(1)))
 
     assert made(0.1) == made(0.1) != made(0.2)
+
+
+@pytest.mark.filterwarnings("ignore:`torch.jit")
+def test_the_constants_of_a_traced_function_count():
+    def made(gain):
+        return source_hash(torch.jit.trace(lambda z: gain * z, torch.zeros(1)))
+
+    assert made(0.5) == made(0.5) != made(0.6)
