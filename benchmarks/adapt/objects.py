@@ -154,8 +154,8 @@ def shown_to_help(own: np.ndarray, wide: np.ndarray, kinds: np.ndarray, fields: 
     for at, seed in np.ndindex(helps.shape):
         rows = taught(LABELS[at], seed, len(kinds))
         both = (torch.from_numpy(one[rows]) for one in (own, wide))
-        is_mixed = surroundings.in_mixed_fields(classes[rows], fields[rows])
-        helps[at, seed] = surroundings.evidence_of(*both, classes[rows], is_mixed).shows_help
+        mixing = surroundings.in_mixed_fields(classes[rows], fields[rows])
+        helps[at, seed] = surroundings.evidence_of(*both, classes[rows], *mixing).shows_help
     return helps
 
 

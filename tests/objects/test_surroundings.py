@@ -54,10 +54,8 @@ def simulated(of_field, noise, seed=0):
         own, own, surroundings.nearest_objects(middles, fields, np.arange(800))
     )
     rows = random.permutation(800)[:200]
-    is_mixed = surroundings.in_mixed_fields(classes[rows], fields[rows])
-    return [
-        surroundings.evidence_of(own[rows], wide[rows], classes[rows], one) for one in (is_mixed, rows >= 0)
-    ]
+    ways = surroundings.in_mixed_fields(classes[rows], fields[rows]), [rows >= 0] * 2
+    return [surroundings.evidence_of(own[rows], wide[rows], classes[rows], *one) for one in ways]
 
 
 def test_uniform_fields_do_not_speak_for_the_surroundings_although_these_raise_the_accuracy():
@@ -67,14 +65,14 @@ def test_uniform_fields_do_not_speak_for_the_surroundings_although_these_raise_t
 
 def test_a_stray_label_does_not_make_a_field_mixed():
     classes, fields = np.array([0] * 9 + [1] + [0, 1]), np.array([7] * 10 + [3, 3])
-    assert surroundings.in_mixed_fields(classes, fields).tolist() == [False] * 10 + [True] * 2
+    assert surroundings.in_mixed_fields(classes, fields)[1].tolist() == [False] * 10 + [True] * 2
 
 
 def sparsely_labelled(mixed, strays):
     """Return which labels count as mixed: two in each of 100 fields, and then one in each of 100."""
     random, fields = np.random.default_rng(0), np.r_[np.repeat(np.arange(100), 2), 100 + np.arange(100)]
     classes = np.where(random.random(200)[fields] < mixed, random.integers(0, 2, 300), fields % 2)
-    return surroundings.in_mixed_fields(classes ^ (random.random(300) < strays), fields)
+    return surroundings.in_mixed_fields(classes ^ (random.random(300) < strays), fields)[1]
 
 
 def test_single_labels_count_where_fields_mix_as_a_rule():
@@ -88,7 +86,22 @@ def test_they_do_not_on_a_plate_with_stray_labels_or_some_mixed_wells(mixed, str
 
 def test_many_labels_in_mixed_wells_do_not_speak_for_single_ones_in_others():
     fields = np.r_[np.repeat(np.arange(30), 10), 30 + np.arange(50)]
-    assert surroundings.in_mixed_fields(np.arange(350) % 2, fields).tolist() == [True] * 300 + [False] * 50
+    assert surroundings.in_mixed_fields(np.arange(350) % 2, fields)[1].tolist() == [True] * 300 + [False] * 50
+
+
+@pytest.mark.parametrize("is_plate", [True, False])
+def test_single_labels_speak_only_if_the_surroundings_win_where_classes_mix(is_plate):
+    """500 fields have one label, and 30 have three. On a plate, the neighbours in these tell nothing."""
+    random, fields = np.random.default_rng(0), np.r_[np.arange(500), np.repeat(np.arange(500, 530), 3)]
+    classes = random.integers(0, 2, 590)
+    around = np.where(is_plate & (fields >= 500), random.integers(0, 2, 590), classes)
+    own, near = (
+        random.normal(one[:, None], noise, (590, 8)) for one, noise in ((classes, 1.5), (around, 0.5))
+    )
+    both = torch.from_numpy(own).float(), torch.from_numpy(np.hstack([own, 1.5 * near])).float()
+    is_mixed, is_likely = surroundings.in_mixed_fields(classes, fields)
+    assert surroundings.evidence_of(*both, classes, is_likely, is_likely).shows_help
+    assert surroundings.evidence_of(*both, classes, is_mixed, is_likely).shows_help != is_plate
 
 
 def test_patches_within_fields_speak_for_them():

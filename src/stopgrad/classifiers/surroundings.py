@@ -74,11 +74,11 @@ def with_surroundings(own: Tensor, vectors: Tensor, near: Ints) -> Tensor:
     return torch.cat([own, means], 1)
 
 
-def in_mixed_fields(classes: Ints, fields: Ints) -> Mask:
-    """Return which of the labels (L,) are in a mixed field.
+def in_mixed_fields(classes: Ints, fields: Ints) -> tuple[Mask, Mask]:
+    """Return which of the labels (L,) show that their field is mixed, and which are likely to be in one.
 
-    A field with only a few labels can hardly show that it is mixed. Such fields are judged together, by how
-    often two labels of one field differ.
+    A field with only a few labels can hardly show it. Such fields are judged together, by how often two
+    labels of one field differ.
     """
     field = np.unique(fields, return_inverse=True)[1]
     counts = np.zeros((field.max(initial=0) + 1, classes.max(initial=0) + 1))
@@ -87,17 +87,25 @@ def in_mixed_fields(classes: Ints, fields: Ints) -> Mask:
     is_mixed, has_few = counts.max(1) <= MIXED * labels, labels < FEWEST
     paired = counts[has_few & (labels > 1)]
     differing = 1 - (paired * (paired - 1)).sum(1) / (paired.sum(1) * (paired.sum(1) - 1))
-    if _are_more_than(1 - MIXED, round(differing.sum()), len(paired)):
-        is_mixed |= has_few
-    return np.asarray(is_mixed)[field]
+    is_likely = is_mixed | (has_few & _are_more_than(1 - MIXED, round(differing.sum()), len(paired)))
+    return is_mixed[field], is_likely[field]
 
 
-def evidence_of(own: Tensor, wide: Tensor, classes: Ints, is_mixed: Mask) -> SurroundingsEvidence:
-    """Predict each label (L,) from the others, by its vectors (L, *) without and with the surroundings."""
+def evidence_of(
+    own: Tensor, wide: Tensor, classes: Ints, is_mixed: Mask, is_likely: Mask
+) -> SurroundingsEvidence:
+    """Predict each label (L,) from the others, by its vectors (L, *) without and with the surroundings.
+
+    The fields that are only likely to be mixed may be control wells. So they speak for the surroundings only
+    if these also win in the fields that are shown to be mixed.
+    """
     targets, ridge = _targets(classes)
     kernels = torch.stack([_kernel(one, one) for one in (own, wide)])
     alone, together = held_out_by_each(kernels, targets, [ridge] * 2, None).argmax(2).numpy() == classes
-    return SurroundingsEvidence(int((together & ~alone & is_mixed).sum()), int((alone & ~together).sum()))
+    helps, harms = together & ~alone & is_mixed, alone & ~together
+    if helps.sum() > harms[is_mixed].sum():
+        helps |= together & ~alone & is_likely
+    return SurroundingsEvidence(int(helps.sum()), int(harms.sum()))
 
 
 def are_disputed(own: Tensor, wide: Tensor, classes: Ints) -> Mask:

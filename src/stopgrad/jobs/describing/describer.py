@@ -185,13 +185,15 @@ class Describer:
 
     def _evidence(self, known: KnownLabels) -> SurroundingsEvidence:
         index, labelled = known.labels.index, np.flatnonzero(known.labels.known)
-        is_mixed = np.zeros(len(index), bool)
-        is_mixed[labelled] = surroundings.in_mixed_fields(index[labelled], self.fields_of(labelled))
-        if is_mixed.sum() < surroundings.FEWEST:
+        is_mixed, is_likely = np.zeros((2, len(index)), bool)
+        is_mixed[labelled], is_likely[labelled] = surroundings.in_mixed_fields(
+            index[labelled], self.fields_of(labelled)
+        )
+        if is_likely.sum() < surroundings.FEWEST:
             return SurroundingsEvidence()
         own, wide, rows = self.both(np.sort(in_turns(index)[:JUDGES].numpy()))
         return (
-            surroundings.evidence_of(own, wide, index[rows], is_mixed[rows])
+            surroundings.evidence_of(own, wide, index[rows], is_mixed[rows], is_likely[rows])
             if len(rows)
             else SurroundingsEvidence()
         )
