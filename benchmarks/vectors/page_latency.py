@@ -25,7 +25,7 @@ import stopgrad as sg
 from benchmarks.harness import machine, markdown, options, save, spread
 
 CLASSES, SIDE, NOISE = 8, 16, 60
-ROUNDS, RANDOM = 9, 24
+ROUNDS, RANDOM, FIELDS = 9, 24, 600
 COLUMNS = ("until saved", "until the next pictures", "the summary, once")
 Images = list[dict[str, Any]]
 
@@ -48,6 +48,45 @@ def run_of(work: Path, count: int) -> Path:
         sg.adapt(photos, run, sources=sources, images=500, brief=True, quiet=True)
         sg.embed(run, vectors, quiet=True)
     return run
+
+
+def run_of_objects(work: Path) -> Path:
+    """Return a run that has embedded `FIELDS` fields with 32 objects each."""
+    fields, masks, run = work / "fields", work / "masks", work / "run-objects"
+    if not (vectors := work / "vectors-objects.npz").exists():
+        random = np.random.default_rng(0)
+        patterns = random.uniform(60, 200, (CLASSES, 4, 4, 3))
+        mask = np.kron(np.arange(1, 33).reshape(4, 8), np.pad(np.ones((12, 12)), 2)).astype(np.uint8)
+        for folder in (fields, masks):
+            folder.mkdir(parents=True, exist_ok=True)
+        for number in range(FIELDS):
+            blots = np.vstack([np.hstack(random.normal(patterns, NOISE)) for _ in range(4)])
+            pixels = blots.clip(0, 255).astype(np.uint8).repeat(4, 0).repeat(4, 1)
+            Image.fromarray(pixels).save(fields / f"{number}.png")
+            Image.fromarray(mask).save(masks / f"{number}.png")
+        sources = [{"weights": "patches", "size": SIDE}]
+        sg.adapt(fields, run, objects=masks, sources=sources, images=500, brief=True, quiet=True)
+        sg.embed(run, vectors, quiet=True)
+    return run
+
+
+def in_field(work: Path, labels: int) -> str:
+    """Return the CPU seconds from an answer in "Whole field" until the guesses of that field have come."""
+
+    def kind_of(name: str) -> str:
+        return f"class {int(name.partition('/x')[2].partition('_')[0]) // SIDE}"
+
+    run, seconds = run_of_objects(work), []
+    ids = np.random.default_rng(0).permutation(np.load(work / "vectors-objects.npz")["ids"]).tolist()
+    with served(run, {name: kind_of(name) for name in ids[:labels]}) as client:
+        client.wait()
+        client.ask("field_classes", file="0.png")
+        for name in ids[labels : labels + ROUNDS]:
+            began = time.process_time()
+            client.ask("labels", [{"id": name, "label": kind_of(name), "asked": "confirmed"}])
+            client.ask("field_classes", file=name.partition("/")[0])
+            seconds.append(time.process_time() - began)
+    return spread(seconds)
 
 
 class Client:
@@ -90,9 +129,9 @@ class Client:
 
 
 @contextmanager
-def served(run: Path, labels: int) -> Iterator[Client]:
+def served(run: Path, labels: dict[str, str]) -> Iterator[Client]:
     with TemporaryDirectory(dir=run.parent) as folder:
-        lines = (f"{number}.bmp,{kind(str(number))},chosen\n" for number in range(labels))
+        lines = (f"{name},{label},chosen\n" for name, label in labels.items())
         (table := Path(folder, "labels.csv")).write_text("id,label,asked\n" + "".join(lines), "utf-8")
         with sg.label(
             run, labels=table, accuracy=99.9, port=0, browser=False, block=False, quiet=True
@@ -126,10 +165,12 @@ def main() -> None:
     given = parser.parse_args()
     run, lines = run_of(given.work, given.images), [["labels", "tab", *COLUMNS]]
     for labels in given.labels:
-        with served(run, labels) as client:
+        with served(run, {f"{number}.bmp": kind(str(number)) for number in range(labels)}) as client:
             lines += [[f"{labels:,}", tab, *times] for tab, times in measured(client).items()]
     about = f"{given.images:,} images. CPU seconds after an answer: median (least..most) of {ROUNDS}."
-    print(page := f"# Waiting in the labelling page\n\n{machine('torch')}\n\n{about}\n\n{markdown(lines)}")
+    field = f"Whole field, with {32 * FIELDS:,} objects and 2,000 labels: {in_field(given.work, 2000)}\n"
+    parts = "# Waiting in the labelling page", machine("torch"), about, markdown(lines).rstrip(), field
+    print(page := "\n\n".join(parts))
     if given.write:
         save("page_latency", page)
 
