@@ -103,6 +103,18 @@ def test_an_answer_is_undone_on_its_new_outline(cells):
     followed(page)
     assert undo(page).startswith("Took back")
     assert sg.classify("run", labels=FILE, quiet=True).labels == 12
+    page.post("redo", params={"number": page.get("state").json()["redo"]["number"]}).raise_for_status()
+    assert sg.classify("run", labels=FILE, quiet=True).labels == 13
+
+
+def test_two_pages_with_different_masks_do_not_keep_changing_the_store(cells):
+    def revision():
+        return [one.background.work.record.read_with_revision()[1] for one in pages]
+
+    write_study(3, radius=9)
+    pages = cells[0], open_page("run")
+    revision(), revision()
+    assert revision() == revision()
 
 
 def test_a_finished_audit_gives_up_its_unused_draws_and_keeps_its_statement(page):

@@ -77,6 +77,7 @@ class Placer:
     def __init__(self, contents: Contents) -> None:
         self._contents = contents
         self._rows: dict[Fingerprint, int | None] = {}
+        self._bound: set[str] = set()
 
     def recall_run(self, lines: Sequence[Line], history: History, written: int) -> None:
         """Bind unknown keys to the run's images, if their files came or went after the time ``written``."""
@@ -164,7 +165,8 @@ class Placer:
         for row, lines in placed.lines.items():
             for line in filter(lambda line: line.key, lines):
                 earlier = history.images.get(line.key)
-                if earlier is None or not contents.is_unchanged(row, earlier):
+                # another machine, or a page with other masks, sees an image differently, and renews it too
+                if earlier is None or not (line.key in self._bound or contents.is_unchanged(row, earlier)):
                     wanted.append((row, line))
         wanted.sort(key=lambda pair: not (pair[1].label or pair[1].asked))
         wanted = wanted[:most]
@@ -180,6 +182,7 @@ class Placer:
         if (image := self._contents.fingerprint(row, decoded)) is not None:
             history.bind(key, image)
             self._rows[image] = row
+            self._bound.add(key)
 
     def _replaced_scenes(self, history: History) -> set[str]:
         """Return the scenes with objects that show another picture than when the table was first read.
