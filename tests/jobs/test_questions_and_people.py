@@ -152,8 +152,8 @@ def test_where_two_people_disagree_both_answers_are_kept_listed_and_flagged(two,
     for name, label in (("000.png", "cat"), ("001.png", "cat"), ("002.png", "dog"), ("003.png", "cat")):
         save(ana, name, label)
     assert "second answer" in save(other, "000.png", "dog").json()["said"]  # he has not seen hers
-    save(other, "001.png", "dog", before="cat")
     save(other, "002.png", "dog")
+    save(other, "001.png", "dog", before="cat")
     ana.post("rename", json={"old": "cat", "new": "lynx"})
     assert {one["id"]: one["answers"] for one in ana.get("disagreements").json()} == {
         "000.png": [["Ana", "lynx"], ["Jörg", "dog"]],
@@ -165,6 +165,17 @@ def test_where_two_people_disagree_both_answers_are_kept_listed_and_flagged(two,
     ana.post("labels", json=[{"id": "000.png", "label": "cat", "before": "cat", "settles": True}])
     assert (other.get("state").json()["disagreements"], flagged()) == (0, [])
     assert [row["label"] for row in rows_of(FILE)] == ["cat", "cat", "dog", "cat"]
+
+
+@pytest.mark.parametrize("label", ["cat", "dog"])
+def test_an_answer_stays_listed_when_the_other_person_removes_the_label(two, label):
+    ana, other = two
+    save(ana, "000.png", "cat")
+    save(other, "000.png", label)
+    undo(ana)
+    save(ana, "001.png", "cat")
+    save(other, "001.png", "", "skipped", before="cat")
+    assert [one["answers"][1] for one in ana.get("disagreements").json()] == [["Jörg", label], ["Ana", "cat"]]
 
 
 def test_choices_are_undone_and_results_know_their_revision(prepared_run):

@@ -14,9 +14,10 @@ from stopgrad.classifiers.labels import CHOSEN, RANDOM, RESERVED, Entry
 from stopgrad.data.labels.tables.sheet import REVISION
 from stopgrad.data.labels.tracking.table import Table
 from stopgrad.data.sources import DataSettings, load_all
+from stopgrad.labels.answers import Refusal
 from stopgrad.stored.project import ProjectStore
 
-from .conftest import labels_of, opened, read, write
+from .conftest import labels_of, opened, paint, read, write
 
 pytestmark = pytest.mark.usefixtures("data")
 FILE = Path("labels.csv")
@@ -114,7 +115,7 @@ def test_a_row_that_is_typed_under_a_shorter_name_is_disputed_too(page):
 def test_a_filtered_table_is_told_and_taken_back(page):
     save(read(FILE)[:2])
     assert now(page) == "aa........"
-    assert "an edit has removed 3 labels of the page" in str(opened(FILE).read().notes)
+    assert "an edit has removed 3 labels" in str(opened(FILE).read().notes)
     os.rename("data/4.png", "data/9.png")
     assert undo(page := opened(FILE, writing=True)) == "Took back: the edits in labels.csv for 3 images."
     assert now(page) == "aaaa.....a"
@@ -203,6 +204,61 @@ def test_answers_are_saved_while_a_spreadsheet_locks_the_table(is_first, monkeyp
     save(copy, n1="c")
     page.catch_up()
     assert (now(page), page.lacking(), page.disputed()) == ("ac...b....", None, {})
+
+
+def test_typed_labels_that_a_second_copy_lacks_are_told_and_come_back_with_their_patients():
+    FILE.write_text("id,label,patient\n" + "".join(f"{number}.png,,P{number // 2}\n" for number in range(6)))
+    (page := opened(FILE, writing=True)).ask({page.row_of["5.png"]: CHOSEN})
+    save(copy := read(FILE), n0="a", n1="b")
+    page.read()
+    save(copy, n1=None, n2="a")
+    assert (now(page), "has removed 2 labels" in str(opened(FILE).read().notes)) == ("..a.......", True)
+    undo(page)
+    assert {row["id"]: row["patient"] for row in read(FILE) if row["label"]} == {"0.png": "P0", "1.png": "P0"}
+
+
+def test_an_older_copy_does_not_take_back_what_a_script_has_added(page):
+    copy = read(FILE)
+    write(FILE, [{"id": f"{number}.png", "label": "ab"[number > 4]} for number in range(7)])
+    page.read()
+    save(copy)
+    assert (now(page), page.disputed()) == ("aaaaabb...", {})
+
+
+def test_labels_are_meant_for_new_pictures_once_the_table_has_another_name(page):
+    paint("data", range(100, 105), first=0)
+    assert labels_of(opened(FILE, writing=True)) == {}
+    assert len(labels_of(opened(shutil.copy(FILE, "new.csv")))) == 5
+
+
+def test_a_class_that_is_renamed_in_the_table_is_still_ruled_out(page):
+    answer(page, 5, "b")
+    page.save({}, {}, [Refusal(row := page.row_of["7.png"], "b")])
+    save(read(FILE), n5="z")
+    assert opened(FILE).read().refused == {row: ("z",)}
+
+
+@pytest.fixture
+def second(page):
+    """The same project, whose question "divides" has a typed label for the images 0 to 4."""
+    page.add_question("divides")
+    write(FILE, [row | {"divides": "yes"} for row in read(FILE)])
+    return lambda: labels_of(opened(FILE, writing=True, label="divides"))
+
+
+@pytest.mark.parametrize("deleted", [("label", "asked"), ("divides", "divides_asked", REVISION)])
+def test_a_question_whose_columns_are_deleted_keeps_its_answers(page, second, deleted):
+    before = second()
+    write(FILE, [{name: cell for name, cell in row.items() if name not in deleted} for row in read(FILE)])
+    assert (list(labels_of(opened(FILE)).values()), second()) == (["a"] * 5, before)
+
+
+def test_new_pictures_do_not_get_the_answers_to_another_question(page, second):
+    second()
+    paint("data", range(100, 105), first=0)
+    save(read(FILE), n0="b", n1="c", n2="d", n3="e")
+    opened(FILE, writing=True).read()
+    assert second() == {}
 
 
 def test_a_deleted_column_asked_comes_back(page):

@@ -127,6 +127,11 @@ def test_old_files_are_read_once_and_stay_as_they_are_even_if_nothing_can_be_wri
     assert said() == in_memory
 
 
+def test_the_labels_of_an_old_table_are_no_step_to_undo(study):
+    record = ImageSource.labelled(Inputs.open("run", None, None, "cpu"), writing=True)[1]
+    assert record.steps() == ([], [])
+
+
 def test_answers_that_an_old_table_lacks_are_asked_about(study):
     lines = Path("labels.csv").read_bytes().splitlines(keepends=True)
     Path("labels.csv").write_bytes(

@@ -75,8 +75,12 @@ class Answering(NamedTuple):
                 asked = now.asked  # a correction does not change how the image was picked
             elif asked == RANDOM != now.asked and not is_reserved:
                 raise UsageError(f"{self.ids[row]} is not in the random sample")
-            if is_of_another and label not in ("", held.label):
+            if is_of_another and label != held.label:
                 second[row] = held
+            elif is_of_another and row not in self.said.seconds and not before.get(row):
+                second[row] = SignedEntry(
+                    label, asked, self.person
+                )  # it stays if the other takes theirs back
             first[row] = SignedEntry(
                 label, asked, held.by if held.by and label == held.label else self.person
             )

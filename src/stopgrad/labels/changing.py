@@ -100,7 +100,7 @@ class Changing:
             answering = Answering(self.ids, lines, said, classes, self._draw, self.settings, person)
             first, second = answering.answers(changes, before)
             self._relabel(said, lines, first, classes)
-            gone = dict.fromkeys(row for row in first if settles or not first[row].label)
+            gone = dict.fromkeys(first if settles else ())
             self._put_beside(said, history.seconds, second | gone)
             refusals = self._refuse(said, refusals)
             words = answering.in_words(second | first, refusals)
@@ -121,11 +121,7 @@ class Changing:
             order = history.ordered((line.label for line in lines.values()), self._earlier_order)
             if name not in others:  # it keeps its key
                 history.class_order = [name if one == old else old if one == name else one for one in order]
-                for by_key in (history.ruled_out, history.passed):
-                    by_key |= {key: sorted({*own, name} - {old}) for key, own in by_key.items() if old in own}
-            history.seconds |= {
-                k: v._replace(label=name) for k, v in history.seconds.items() if v.label == old
-            }
+            history.rename_beside(old, name, is_merged=name in others)
             answers = {
                 row: SignedEntry(name, lines[row].asked, said.answer(row).by or UNNAMED) for row in rows
             }

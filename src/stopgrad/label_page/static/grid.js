@@ -270,7 +270,7 @@ export class Grid {
     return this.#save(() => {
       const images = this.page.isAlone ? this.page.images : this.selection;
       if (!images.length) return this.tiles.length || this.source.picker ? "First select the images: click them, or select all." : "There is no image to label here.";
-      return images.map((one) => [one, { label, asked: label ? this.#askedAs(one) : "skipped", is_typed: isNew, settles: this.source.settles }]);
+      return images.map((one) => [one, { label, asked: label ? this.#askedAs(one) : "skipped", is_typed: isNew }]);
     });
   }
 
@@ -342,7 +342,7 @@ export class Grid {
     const seen = page.images.filter((_, at) => this.#sight.hasSeen(this.tiles[at].picture)).map(({ id }) => id);
     const before = { selected: [...this.#selected], page: { ...page, rest: [] }, seen };
     const taken = pairs.map(([one]) => keyOf(one)).filter((key) => this.#selected.delete(key)); // at once, since the next ones may be clicked meanwhile
-    const isSaved = await store.answer(pairs), edit = store.state.undo?.number === last ? undefined : store.state.undo?.number;
+    const isSaved = await store.answer(pairs, this.source.settles), edit = store.state.undo?.number === last ? undefined : store.state.undo?.number;
     const keepStep = (redo) => edit && store.keep("steps", [...store.kept("steps") ?? [], { edit, place, address, undo: before, redo }].slice(-STEPS));
     if (!isSaved) {
       keepStep({}); // only the reply may have been lost

@@ -162,8 +162,8 @@ class Store extends EventTarget {
   }
 
   /** Saves answers for images as they were shown. An answer has a `label` and `asked`, or what it `refuses`. */
-  answer(pairs) {
-    return this.change("labels", pairs.map(([{ id, stamp, label }, answer]) => ({ id, stamp, before: label, ...answer })));
+  answer(pairs, settles = false) {
+    return this.change("labels", pairs.map(([{ id, stamp, label }, answer]) => ({ id, stamp, before: label, settles, ...answer })));
   }
 
   /** Undoes or redoes the edit that the button names. */

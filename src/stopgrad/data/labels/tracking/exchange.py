@@ -9,10 +9,13 @@ from collections.abc import Collection, Iterable, Mapping
 from typing import NamedTuple
 
 from stopgrad.data.labels.interpreter import same
-from stopgrad.data.labels.tables.sheet import Sheet, asked_of
+from stopgrad.data.labels.tables.sheet import REVISION, Sheet, asked_of
+from stopgrad.data.labels.tables.table_columns import heading
 from stopgrad.data.usual_names import counted
 from stopgrad.stored.answers import Entry, SignedEntry
 from stopgrad.stored.project import (
+    CELLS,
+    COMMAND,
     COPY,
     DISPUTED,
     IMAGES,
@@ -58,7 +61,9 @@ def merge(sheet: Sheet, store: ProjectStore, name: str | None, contested: Collec
         keys += sorted(store.changed_since(topic, begun)) if begun is not None else ()
         for key in dict.fromkeys(keys):
             own, in_file = now.get(key, _NONE), cells.get(key, _EMPTY)
-            if begun is None:
+            if name and question not in sheet.headings:  # as in a copy from before it was asked
+                new, is_disputed = own, False
+            elif begun is None:
                 cell = (
                     in_file
                     if has_asked or not own.by or key not in cells
@@ -70,14 +75,14 @@ def merge(sheet: Sheet, store: ProjectStore, name: str | None, contested: Collec
                 base = store.now((question, COPY)).get(f"{number} {key}") or store.at(topic, key, number)
                 base = (base or _NONE).entry
                 cell = in_file if has_asked or key not in cells else Entry(in_file.label, base.asked)
-                if cell != base and question in sheet.headings:  # a spreadsheet may save this copy again
+                if cell != base:  # a spreadsheet may save this copy again
                     changes[question, COPY][f"{number} {key}"] = SignedEntry(*cell)
                 last = store.changed_in(topic, key)
-                if question not in sheet.headings:
-                    new, is_disputed = own, False
-                elif key in contested and question == sheet.question:
+                # a file that is half written may look like an import
+                is_dropped = last is not None and last.source == IMPORT and (key in disputed or not own.label)
+                if key in contested and question == sheet.question:
                     new, is_disputed = SignedEntry(*cell), True
-                elif own.entry == base or (last is not None and last.source == IMPORT):
+                elif own.entry == base or is_dropped:
                     new, is_disputed = _taken(own, cell), False
                 else:
                     new, is_disputed = _changed_by_both(own, base, cell)
@@ -93,7 +98,8 @@ def merge(sheet: Sheet, store: ProjectStore, name: str | None, contested: Collec
                 behind.setdefault(question, {})[key] = in_file
     if numbers:
         changes[UNMARKED][""] = None
-    is_edit = bool(edited) and (begun is not None or any(store.now((one, LABEL)) for one in sheet.questions))
+    changes[CELLS] = _other_cells(sheet)
+    is_edit = bool(edited) and (begun is not None or any(one.source != COMMAND for one in store.revisions))
     words = f"the edits in {name or 'the table'} for {counted(len(edited), 'image')}" * is_edit
     store.add(changes, IMPORT if begun is None else TABLE, words=words)
     put_back(sheet, store, behind)
@@ -112,7 +118,10 @@ def put_back(sheet: Sheet, store: ProjectStore, keys: Mapping[str, Iterable[str]
         for key in own_keys:
             answer = store.now((question, LABEL)).get(key, _NONE)
             if any(answer) and not lines[key]:
-                lines[key].append(sheet.add_line(key))
+                lines[key].append(at := sheet.add_line(key))
+                for column, cell in store.now(CELLS).get(key, {}).items():
+                    if column in sheet.headings:
+                        sheet.put(at, column, cell)
             for at in lines[key]:
                 sheet.put(at, question, answer.label)
                 sheet.put(at, asked_of(question), answer.asked)
@@ -138,6 +147,17 @@ def _cells(sheet: Sheet, question: str) -> dict[str, Entry]:
         if own["id"]:
             cells[own["id"]] = entry if first is None else fullest(first, entry)
     return cells
+
+
+def _other_cells(sheet: Sheet) -> dict[str, dict[str, str]]:
+    """Return the user's own cells in the rows with a label, so that a row comes back with its patient."""
+    questions = sheet.questions
+    others = set(sheet.headings) - {"", "id", heading(REVISION), *questions, *map(asked_of, questions)}
+    return {
+        own["id"]: {name: cell for name, cell in own.items() if cell and name in others}
+        for own in (sheet.rows().values() if others else ())
+        if any(map(own.get, questions))
+    }
 
 
 def _taken(own: SignedEntry, cell: Entry) -> SignedEntry:

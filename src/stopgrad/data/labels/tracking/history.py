@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterable, Mapping, Set
 from contextlib import suppress
 from copy import deepcopy
 from dataclasses import asdict, dataclass, field
+from itertools import chain
 from pathlib import Path
 from typing import Any
 
@@ -48,10 +49,10 @@ def is_known(store: ProjectStore, marks: Collection[str]) -> bool:
     return any(map(store.number_of, marks)) or store.now(project.INPUTS).get("copy of") in marks
 
 
-def find_store(store: ProjectStore, marks: Collection[str], with_files: bool) -> None:
+def find_store(store: ProjectStore, marks: Collection[str], with_files: bool) -> bool:
     """Go on from a store beside this one that knows a table's revisions, as after "Save as".
 
-    A store with a person's steps of its own stays as it is.
+    A store with a person's steps of its own stays as it is. Return whether one was found.
     """
     for folder in sorted(set(store.folder.parent.glob(".*.stopgrad")) - {store.folder}):
         with suppress(UsageError, OSError):  # a damaged store is reported to those who use its table
@@ -63,7 +64,8 @@ def find_store(store: ProjectStore, marks: Collection[str], with_files: bool) ->
                     with suppress(OSError):
                         link_or_copy(file, store.folder / file.name)
                 store.go_on_from(other, max(numbers))
-                return
+                return True
+    return False
 
 
 def has_store(folder: Path) -> bool:
@@ -222,12 +224,24 @@ class History:
         return order
 
     def follow_renames(self, labels: Mapping[str, str], kept: Iterable[str]) -> None:
-        """Pass a class's key on to its new name in ``labels``, unless other sources have ``kept`` it."""
-        gone = set(self.class_order).difference(labels.values(), kept)
+        """Let a class follow its new name in ``labels``, unless other sources have ``kept`` it."""
+        named = {*self.class_order, *chain(*self.ruled_out.values(), *self.passed.values())}
+        gone = named.union(one.label for one in self.seconds.values()).difference(labels.values(), kept)
         changed = (key for key, old in self.labels.items() if old in gone and key in labels) if gone else ()
         for (old, new), _ in Counter((self.labels[key], labels[key]) for key in changed).most_common():
             if old in self.class_order and new not in self.class_order:
                 self.class_order[self.class_order.index(old)] = new
+            if old in gone:
+                gone.remove(old)
+                self.rename_beside(old, new, is_merged=new in self.labels.values())
+
+    def rename_beside(self, old: str, new: str, is_merged: bool) -> None:
+        """Give a class another name in what needs no line. "Not this" says nothing about a merged class."""
+        self.seconds |= {
+            key: one._replace(label=new) for key, one in self.seconds.items() if one.label == old
+        }
+        for by_key in () if is_merged else (self.ruled_out, self.passed):
+            by_key |= {key: sorted({*own, new} - {old}) for key, own in by_key.items() if old in own}
 
     def note_splits(self, saved: Mapping[str, str], merged: Mapping[str, str]) -> None:
         """Find the `renamed` classes, from the labels that an editor has ``saved`` and the ``merged`` ones.

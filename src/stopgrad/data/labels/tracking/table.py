@@ -10,7 +10,6 @@ import time
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
-from itertools import takewhile
 from pathlib import Path
 
 from stopgrad._utils.files import write_text
@@ -110,9 +109,7 @@ class Said:
     @property
     def seconds(self) -> dict[int, SignedEntry]:
         """The answer that does not hold, for the rows about which two people disagree."""
-        return {
-            row: one for row, one in self._differing(self.history.seconds).items() if self.answer(row).label
-        }
+        return self._differing(self.history.seconds)
 
     def answer(self, row: int) -> SignedEntry:
         """Return the label of an image, with the person who gave it."""
@@ -436,24 +433,30 @@ class Table:
         store.refresh()
         with self._named_in_errors():
             sheet = self._sheet()
-            if marks := self._unknown_marks(sheet):
-                find_store(store, marks, with_files=self.tracked)
-                if scope.contents.objects is not None:
-                    scope.contents.objects.earlier.look_in(self.folder)
+            marks = self._unknown_marks(sheet)
+            is_renamed = bool(marks) and find_store(store, marks, with_files=self.tracked)
+            if is_renamed and scope.contents.objects is not None:
+                scope.contents.objects.earlier.look_in(self.folder)
             if sheet is not None and sheet.separator is not None and (self.tracked or store.revisions):
                 merged = exchange.merge(
                     sheet, store, None if is_new(self.place) else self.place.name, contested
                 )
         history = self._history(sheet)
         found = self._lines(sheet, history)
+        if is_renamed:  # that is how a user says that the labels are meant for new pictures
+            history.forget({line.key for line in placer.place(found.lines, history).replaced})
+            found = self._lines(sheet, history)
         if self._is_first_reading and (scope.own or any(line.asked for line in found.lines)):
             if scope.own and self.is_at(scope.run.label_table):
                 placer.recall_run_for_own_table(found.lines, history)
             disputed = [Line(key, key) for key in history.disputed]
             placer.recall_run([*found.lines, *disputed], history, self._written())
         placed = placer.place(found.lines, history)
-        if outdated := placer.rewritten(placed, history):
-            history.forget({line.key for line in outdated})
+        others = [store.now((one, LABEL)) for one in store.questions(LABEL) if one != history.question]
+        outdated = {line.key for line in placer.rewritten(placed, history)}
+        # the answers to another question would still be about the old picture
+        if outdated := {key for key in outdated if not any(key in own and own[key].label for own in others)}:
+            history.forget(outdated)
             found = self._lines(sheet, history)
             placed = placer.place(found.lines, history)
         behind = merged.behind.get(history.question, {})
@@ -517,7 +520,7 @@ class Table:
         sheet = Sheet.of_rows(self._given.rows()) if self._given else Sheet.read(self.place)
         if sheet is None:
             return None
-        sheet.question = heading(settings.label or sheet.first_question)
+        sheet.question = heading(settings.label or (FIRST if FIRST in known else sheet.first_question))
         if sheet.question not in (*sheet.questions, *known):
             return None
         is_answered = any(one.by for one in self.store.now((sheet.question, LABEL)).values())
@@ -567,12 +570,14 @@ class Table:
             yield from filter(None, (store.at(topic, key, last.number - 1) for key in keys))
 
     def _removed_by_edits(self, history: History) -> list[str]:
-        """Return the keys whose answer in the page an editor has deleted since the page's last step."""
+        """Return the keys whose label an editor has removed since stopgrad has last changed one."""
         store, topic, keys = self.store, (history.question, LABEL), list[str]()
-        for one in takewhile(lambda one: one.source != project.PAGE, reversed(store.revisions)):
+        for one in reversed(store.revisions):
+            if one.source in (project.PAGE, COMMAND) and topic in one.changes:
+                break
             for key in one.changes.get(topic, ()) if one.source == project.TABLE else ():
                 old = store.at(topic, key, one.number - 1)
-                if old and old.by and old.label and key not in history.labels and key not in history.disputed:
+                if old and old.label and key not in history.labels and key not in history.disputed:
                     keys.append(key)
         return sorted(set(keys))
 
@@ -619,7 +624,7 @@ class Table:
             )
         if removed := self._removed_by_edits(history):
             yield (
-                f"{table}: an edit has removed {counted(len(removed), 'label')} of the page: "
+                f"{table}: an edit has removed {counted(len(removed), 'label')}: "
                 f"{some(removed)}; Undo in stopgrad label brings them back"
             )
         if sheet is None and self.settings.label is None and history.named_in_page:

@@ -50,7 +50,7 @@ export class Disagreements extends Source {
   }
 
   caption({ answers }) {
-    return answers.map(([person, label]) => `${person || "table"}: ${label}`).join(" · ");
+    return answers.map(([person, label]) => (label ? `${person || "table"}: ${label}` : "no label")).join(" · ");
   }
 }
 
