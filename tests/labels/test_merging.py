@@ -217,6 +217,17 @@ def test_typed_labels_that_a_second_copy_lacks_are_told_and_come_back_with_their
     assert {row["id"]: row["patient"] for row in read(FILE) if row["label"]} == {"0.png": "P0", "1.png": "P0"}
 
 
+def test_decimals_that_a_program_has_added_are_no_edits():
+    page = opened(FILE, writing=True)
+    for number in range(4):
+        answer(page, number, str(number % 2))
+    copy = read(FILE)
+    answer(page, 0, "2")
+    write(FILE, [row | {"label": f"{row['label']}.0"} for row in copy])
+    assert ("".join(labels_of(page)[f"{number}.png"] for number in range(4)), page.disputed()) == ("2101", {})
+    assert (page.read().labels.classes, page.steps().done[-1].words) == (("2", "1", "0"), "“2” for 0.png")
+
+
 def test_an_older_copy_does_not_take_back_what_a_script_has_added(page):
     copy = read(FILE)
     write(FILE, [{"id": f"{number}.png", "label": "ab"[number > 4]} for number in range(7)])

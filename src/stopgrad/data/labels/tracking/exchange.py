@@ -8,7 +8,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from typing import NamedTuple
 
-from stopgrad.data.labels.interpreter import same
+from stopgrad.data.labels.interpreter import plain, same
 from stopgrad.data.labels.tables.sheet import REVISION, Sheet, asked_of
 from stopgrad.data.labels.tables.table_columns import heading
 from stopgrad.data.usual_names import counted
@@ -61,6 +61,8 @@ def merge(sheet: Sheet, store: ProjectStore, name: str | None, contested: Collec
         keys += sorted(store.changed_since(topic, begun)) if begun is not None else ()
         for key in dict.fromkeys(keys):
             own, in_file = now.get(key, _NONE), cells.get(key, _EMPTY)
+            if own.by and in_file.label != own.label == plain(in_file.label):  # pandas saves 1 as 1.0
+                in_file = Entry(own.label, in_file.asked)
             if name and question not in sheet.headings:  # as in a copy from before it was asked
                 new, is_disputed = own, False
             elif begun is None:
@@ -149,12 +151,12 @@ def _cells(sheet: Sheet, question: str) -> dict[str, Entry]:
     return cells
 
 
-def _other_cells(sheet: Sheet) -> dict[str, dict[str, str]]:
+def _other_cells(sheet: Sheet) -> dict[str, dict[str, str] | None]:
     """Return the user's own cells in the rows with a label, so that a row comes back with its patient."""
     questions = sheet.questions
     others = set(sheet.headings) - {"", "id", heading(REVISION), *questions, *map(asked_of, questions)}
     return {
-        own["id"]: {name: cell for name, cell in own.items() if cell and name in others}
+        own["id"]: {name: cell for name, cell in own.items() if cell and name in others} or None
         for own in (sheet.rows().values() if others else ())
         if any(map(own.get, questions))
     }
@@ -174,8 +176,8 @@ def _imported(own: SignedEntry, cell: Entry) -> tuple[SignedEntry, bool]:
 
 def _changed_by_both(own: SignedEntry, base: Entry, cell: Entry) -> tuple[SignedEntry, bool]:
     """Do the same for an answer that the store has changed since the table had the ``base``."""
-    if same(cell.label) in (same(base.label), same(own.label)) and (
-        cell.label == base.label or own.label != base.label
+    if same(plain(cell.label)) in (same(plain(base.label)), same(plain(own.label))) and (
+        plain(cell.label) == plain(base.label) or own.label != base.label
     ):
         return own, False
     return _taken(own, cell), bool(own.label) and own.label != base.label
