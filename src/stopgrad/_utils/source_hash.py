@@ -137,7 +137,7 @@ class _Reader:
             if cases := getattr(value, "registry", None):  # of singledispatch
                 yield self.text(dict(cases))
         elif isinstance(value, torch.jit.ScriptFunction):
-            graph = value.inlined_graph  # its nodes die with it
+            graph: Any = value.inlined_graph  # its nodes die with it
             nodes = graph.findAllNodes("prim::Constant")  # the code of a trace only names its tensors
             yield from (str(value.code), self.text([node.output().toIValue() for node in nodes]))
         elif isinstance(value, FunctionType):
