@@ -33,6 +33,7 @@ def fill(column, truth, file=FILE):
 
 def switch(page, question):
     page.post("ask", json={"name": question}).raise_for_status()
+    assert save(page, "9.png", "too soon").status_code == 409
     page.background._advance()
     page.headers["x-table"] = (state := page.get("state").json())["table"]
     return state

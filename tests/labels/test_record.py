@@ -259,6 +259,8 @@ def test_a_kill_between_any_two_writes_loses_nothing(tmp_path, monkeypatch):
         swap("0.png", "1.png")
         found.append(labels_of(record := opened("l.csv")))
         assert record.disputed() == {}
+        answer(opened("l.csv", writing=True), "2.png", "cat")
+        assert not list(Path().glob(".l.csv.*.tmp.csv"))
     assert found == [{"1.png": "cat", "0.png": "dog"}] * 2  # the store is written first
 
 

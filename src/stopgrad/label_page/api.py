@@ -395,6 +395,8 @@ class LabelPage:
     def labels(self, changes: list[Change], person: Person = "", table: OpenedFor = "") -> dict[str, Any]:
         """Save answers, all or none. The reply comes once they are on the disk."""
         work = self.work
+        if question := self.background.question:
+            raise HTTPException(409, f"Not saved: wait until the question “{question}” is open.")
         self._check_table(table, work)  # the question may have changed since the request came
         for change in changes:
             row_named(work, change.id)
@@ -425,7 +427,7 @@ class LabelPage:
     def ask(self, wanted: Wanted, person: Person = "") -> dict[str, Any]:
         """Go on with another question, or add one. The state names it as soon as it is open."""
         self.background.ask(wanted.name)
-        return self._reply(person)
+        return self._reply(person, f"Opening the question “{wanted.name}” …" * bool(self.background.question))
 
     def split(self, wanted: Wanted, person: Person = "") -> dict[str, Any]:
         """Keep a class apart from the one that some of its images were renamed to."""

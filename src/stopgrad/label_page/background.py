@@ -78,7 +78,7 @@ class Background:
         self.improved: dict[str, Any] | None = None
         self._written = Written()
         self._folders = False
-        self._question: str | None = None
+        self.question: str | None = None  # the one that is being opened
         self._cancel = Event()
         self._stop, self._retry, self._classify, self._improve = Event(), Event(), Event(), Event()
         self._failed = self._classify
@@ -131,7 +131,7 @@ class Background:
             raise UsageError("Wait until the work in the background is done.")
         if not self.work.record.is_about(question):
             self.work.record.add_question(question)
-            self._question = question
+            self.question = question
             self._retry.set()
 
     def cancel(self) -> None:
@@ -159,7 +159,7 @@ class Background:
         """Return what the page shows. ``version`` changes with the vectors."""
         job, pool, classifying = self._job, self.work.pool, self._classify.is_set()
         step, improving = self._step if job is None else job.step, self._improve.is_set()
-        has_work = self._task is not None or classifying or improving or self._halted or bool(self._question)
+        has_work = self._task is not None or classifying or improving or self._halted or bool(self.question)
         return {
             "busy": self.failure is None and has_work,
             "task": self._task,
@@ -244,10 +244,13 @@ class Background:
 
     def _reopen(self) -> None:
         watch = self.work.watch
-        question, self._question = self._question, None
-        work = self._prepared(partial(self.work.reopened, question))
-        self.out = watch.followed(self.out)
-        self._change_to(work)
+        question = self.question
+        try:
+            work = self._prepared(partial(self.work.reopened, question))
+            self.out = watch.followed(self.out)
+            self._change_to(work)
+        finally:
+            self.question = None if self.question == question else self.question
 
     def _prepared(self, opened: Callable[[], Labelling]) -> Labelling:
         """Open a labelling, and compute the vectors that its suggestions and figures need."""
@@ -437,7 +440,7 @@ class Background:
         try:
             while not job.has_ended and not self._stop.is_set():
                 self.work.watch.check()  # or the process would create the old folder again
-                if self.work.watch.look() or self._question:
+                if self.work.watch.look() or self.question:
                     self._reopen()
                 elif not meanwhile():
                     self._stop.wait(PAUSE)

@@ -4,6 +4,7 @@ A change is committed to the store first. The table is then replaced whole, with
 that fails, it is an older copy like any other, which `exchange` brings up to date.
 """
 
+import glob
 import hashlib
 import os
 import time
@@ -161,6 +162,7 @@ class Table:
             scope.contents.objects.earlier.look_in(self.folder)
         self._to_read = BEFORE_LABELLING if scope.writing else None
         self._is_first_reading, self._was_filled = True, False
+        self._has_written = False
         self._bytes = b""  # of the file that was last read or written
         self._last: tuple[Stamp | None, Said] | None = None
         self._added: dict[int, Line] | None = {}  # the new lines of a change, unless it has done more
@@ -294,7 +296,12 @@ class Table:
             if self._file_bytes() != self._bytes:  # an editor takes no lock
                 raise OSError("another program has just saved it")
 
-        write_text(Path(os.path.realpath(str(self.place))), text, check)  # a link keeps its target
+        file = Path(os.path.realpath(str(self.place)))  # a link keeps its target
+        if not self._has_written:  # a kill may have left one, and nobody else writes now
+            for left in file.parent.glob(f".{glob.escape(file.name)}.[0-9]*.tmp{file.suffix}"):
+                left.unlink(missing_ok=True)
+        write_text(file, text, check)
+        self._has_written = True
         self._bytes, self._was_filled = text.encode(errors="backslashreplace"), True
 
     def _await_editor(self) -> None:
@@ -625,7 +632,7 @@ class Table:
         if removed := self._removed_by_edits(history):
             yield (
                 f"{table}: an edit has removed {counted(len(removed), 'label')}: "
-                f"{some(removed)}; Undo in stopgrad label brings them back"
+                f"{some(removed)}; to bring them back, press Undo in stopgrad label before you go on"
             )
         if sheet is None and self.settings.label is None and history.named_in_page:
             yield f"{table}: the page's answers are not used, since it lacks the column 'id' or 'label'"
