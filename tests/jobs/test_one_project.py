@@ -62,6 +62,15 @@ def test_all_runs_of_a_project_follow_its_new_masks(cells):
     assert sg.classify("run", quiet=True).images == 36
 
 
+def test_a_tab_is_told_again_once_new_masks_are_read(cells):
+    page, _ = cells
+    write_study(3, radius=9)
+    assert page.background.work.watch.look(at_once=True)
+    meanwhile = page.get("state").json()["listing"]  # it still gets the old objects
+    page.background._reopen()
+    assert page.get("state").json()["listing"] != meanwhile
+
+
 def test_a_mask_that_comes_while_the_objects_are_found_is_noticed(cells, monkeypatch):
     (page, _), begin = cells, Labelling.__init__
 

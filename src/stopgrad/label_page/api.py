@@ -196,7 +196,7 @@ class LabelPage:
             **self.background.state(),
             "table": self._table(work),
             "person": self._who(person),
-            "listing": work.watch.listing,
+            "listing": f"{work.watch.listing} {work.watch.begun_with}",  # once more when they are found again
             "file": str(work.record.path),
             "complete": work.is_complete,
             "bands": work.record.images.part.channels,

@@ -25,6 +25,7 @@ class FolderWatch:
             ``links``, which say where these are.
         listing: a hash of the images' names, sizes and times, as of the last `look`. It includes the files
             from which any objects of their ``store`` were read.
+        begun_with: the ``listing`` when the images were found.
     """
 
     def __init__(
@@ -41,6 +42,7 @@ class FolderWatch:
         self._identities = {folder: own for folder in folders if (own := _identity(folder))}
         self._due, self._missed = 0.0, list[Path]()
         self.listing, self.seen = self._listed()
+        self.begun_with = self.listing
 
     def go_on_from(self, earlier: "FolderWatch") -> None:
         """Count changes from the last look of an ``earlier`` watch, as finding the images may miss one."""
