@@ -104,7 +104,7 @@ class Project:
     def open_in_a_spreadsheet(self):
         for page in self.pages.values():
             page.background.work.record.catch_up()
-        self.copies = [{"rows": read_rows(FILE), "saved": dict(self.labels)}]
+        self.copies = [{"rows": read_rows(FILE), "first": dict(self.labels), "saved": dict(self.labels)}]
 
     def save_from_the_spreadsheet(self):
         """It keeps its rows, however often it saves. An empty label deletes the row, or empties the cell."""
@@ -113,6 +113,8 @@ class Project:
             self.answer()
         (copy,) = self.copies
         edits = self.some_changes({cell_of(row["id"]) for row in copy["rows"]} - self.disputed.keys())
+        # a return to the first label could also be another copy, which the model does not tell apart
+        edits = {cell: new for cell, new in edits.items() if new != copy["first"].get(cell)}
         rows = [row | {"label": edits.get(cell_of(row["id"]), row["label"])} for row in copy["rows"]]
         deleted = {cell for cell, label in edits.items() if not label and self.random.random() < 0.5}
         copy["rows"] = rows = [row for row in rows if cell_of(row["id"]) not in deleted]

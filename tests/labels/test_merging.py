@@ -72,8 +72,8 @@ def test_both_sides_keep_their_rows_without_a_question(page):
     assert sorted(row["label"] for row in read(FILE)) == ["", *"bbbcd"]
     save(copy, n2="e", n3=None, n4="")  # the spreadsheet has stayed open
     assert (now(page), page.disputed()) == ("c.e..bbb..", {})
-    save(copy)  # and its edits are taken back
-    assert (now(page), page.disputed()) == ("c.aaabbb..", {})
+    save(copy)  # it takes back its edits, or this is a copy without them
+    assert (now(page), page.disputed()) == ("c.aaabbb..", {page.row_of["2.png"]: Entry("e", CHOSEN)})
 
 
 def test_edits_of_the_present_table_all_hold(page):

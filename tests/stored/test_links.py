@@ -100,3 +100,12 @@ def test_a_pattern_of_shards_moves(link):
     link = Link.to(Path("old/shards/{001..009}.tar"), Path("old/runs/one"))
     Path("old").rename("new")
     assert link.follow(Path("new/runs/one"))[:2] == (Path("new/shards/{001..009}.tar").resolve(), True)
+
+
+def test_the_revision_of_a_table_is_none_of_its_marks(tmp_path):
+    table, text = tmp_path / "labels.csv", "id,label,stopgrad_revision\n0.png,a,{0}\n1.png,b,{0}\n"
+    table.write_text(text.format("r9abcdef"))
+    link = Link.to(table, tmp_path)
+    table.write_text(text.format("r10ghijkl"))
+    assert link.fits(table)
+    assert Link.to(table, tmp_path) == link

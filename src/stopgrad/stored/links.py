@@ -18,8 +18,8 @@ from stopgrad.migrations.links import entries
 Check = Callable[[Path], bool]
 _MARKED_BYTES, _MARKED_LINES, _MOST_CELLS = 2**18, 16, 64
 _OF_BYTES = "crc32:"
-_REVISION = re.compile(rb"r\d+[a-z]{6}")
-"""A cell that changes with each answer."""
+_REVISION = re.compile(rb"(?<=[,;\t])r\d+[a-z]{6}(?=[,;\t\r\n])")
+"""A cell that changes with each answer, and so marks nothing."""
 
 
 class Trace(NamedTuple):
@@ -126,12 +126,14 @@ def marks_of(file: Path) -> str:
             start, size = stream.read(_MARKED_BYTES), stream.seek(0, os.SEEK_END)
     except OSError:
         return ""
-    return _marked_lines(start, len(start) == size) or f"{_OF_BYTES}{zlib.crc32(start, size % 2**32):08x}"
+    whole_lines = start if len(start) == size else start[: start.rfind(b"\n") + 1]
+    lines = _marked_lines(_REVISION.sub(b"", whole_lines))
+    return lines or f"{_OF_BYTES}{zlib.crc32(start, size % 2**32):08x}"
 
 
 @lru_cache(1)  # each save of the labelling page asks, and seldom changes the start of a long table
-def _marked_lines(start: bytes, is_whole: bool) -> str:
-    body = start.splitlines()[1 : None if is_whole else -1]
+def _marked_lines(start: bytes) -> str:
+    body = start.splitlines()[1:]
     lines = [] if b"\0" in start else list(map(_cells, body))
     most = max(map(len, lines), default=0)
     if not 2 <= most <= _MOST_CELLS:
@@ -190,4 +192,4 @@ def _holds(project: Path | None, *places: Path) -> bool:
 
 def _cells(line: bytes) -> set[str]:
     cells = (cell.strip(b" \"'") for cell in re.split(rb"[,;\t]", line))
-    return {f"{zlib.crc32(cell):08x}" for cell in cells if cell and not _REVISION.fullmatch(cell)}
+    return {f"{zlib.crc32(cell):08x}" for cell in cells if cell}

@@ -21,10 +21,12 @@ from stopgrad.stored.project import (
     IMAGES,
     IMPORT,
     LABEL,
+    PAGE,
     TABLE,
     UNMARKED,
     Changes,
     ProjectStore,
+    Topic,
 )
 
 _NONE, _EMPTY = SignedEntry(), Entry()
@@ -85,7 +87,8 @@ def merge(sheet: Sheet, store: ProjectStore, name: str | None, contested: Collec
                 if key in contested and question == sheet.question:
                     new, is_disputed = SignedEntry(*cell), True
                 elif own.entry == base or is_dropped:
-                    new, is_disputed = _taken(own, cell), False
+                    new = _taken(own, cell)
+                    is_disputed = not is_dropped and _may_be_older(store, topic, key, number, cell)
                 else:
                     new, is_disputed = _changed_by_both(own, base, cell)
                 if any(new) and key not in store.now(IMAGES):  # its row was gone for a while
@@ -172,6 +175,17 @@ def _imported(own: SignedEntry, cell: Entry) -> tuple[SignedEntry, bool]:
     if own.by and own.label and same(own.label) == same(cell.label):
         return SignedEntry(cell.label, cell.asked or own.asked, own.by), False
     return _taken(own, cell), bool(own.by) and not agree(own, cell) and bool(own.label or not cell.label)
+
+
+def _may_be_older(store: ProjectStore, topic: Topic, key: str, number: int, cell: Entry) -> bool:
+    """Whether a cell puts back the label of a revision that is no longer the table's last.
+
+    Either a spreadsheet takes back its edit, or this is another copy that has never had it.
+    """
+    first, own = store.at(topic, key, number) or _NONE, store.now(topic).get(key, _NONE)
+    if not (own.label and first.label == cell.label != "" and not agree(own, cell)):
+        return False
+    return any(one.source in (PAGE, COMMAND) and topic in one.changes for one in store.revisions[number:])
 
 
 def _changed_by_both(own: SignedEntry, base: Entry, cell: Entry) -> tuple[SignedEntry, bool]:
