@@ -83,7 +83,8 @@ def test_the_estimators_learn_from_the_same_rows(case):
     assert set(fitted.classes_) == {cell for cell, label in zip(cells, labels, strict=True) if label}
     marks = {cell for cell, label in zip(cells, labels, strict=True) if not label and isinstance(cell, str)}
     told = [str(one.message) for one in caught if "no label" in str(one.message)]
-    assert all(mark in "".join(told) for mark in marks if not mark.startswith("-1"))
+    unasked = {mark for mark in marks if not mark.startswith("-1")} - {fitted.no_label}
+    assert all(mark in "".join(told) for mark in unasked)
 
 
 @pytest.mark.parametrize("way", [*TABLES, "groups="])
@@ -436,7 +437,7 @@ def test_the_classifier_knows_the_marks_of_tables():
     labels = [*TRUTH[:21], *["unlabeled", "NA", "-1.0"] * 13]
     with pytest.raises(UsageError, match="'NA' may be a class or no label"):
         sg.Classifier().fit(VECTORS, labels)
-    with pytest.warns(UserWarning, match="no label: NA, unlabeled"):
+    with pytest.warns(UserWarning, match="no label: unlabeled;"):
         assert sg.Classifier(no_label="NA").fit(VECTORS, labels).classes_.tolist() == list("abc")
     assert len(sg.Classifier(no_label=None).fit(VECTORS, labels).classes_) == 6
 
