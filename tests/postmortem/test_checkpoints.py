@@ -428,7 +428,7 @@ def test_the_measures_are_of_the_encoders_features_of_the_images(tmp_path, folde
 
 
 @pytest.mark.parametrize("channels", [3, pytest.param(1, marks=pytest.mark.ci)])
-def test_probe_measures_the_same_features(channels, tmp_path, draw, stopgrad, quick_probes):
+def test_probe_measures_the_same_features(channels, tmp_path, draw, stopgrad, quick_probes, no_near_copies):
     net = narrow_resnet(channels)
     torch.save({"state_dict": prefixed(net, "backbone.")}, tmp_path / "a.pt")
     for i, part in enumerate(["train"] * 16 + ["val"] * 4 + ["test"] * 8):
