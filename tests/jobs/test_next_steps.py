@@ -166,6 +166,7 @@ def adapting(user, monkeypatch, dying_at):
     for name, wins in (("tuned", True), ("kept", False)):
         monkeypatch.setattr("stopgrad.training.finetuning.comparison.Comparison.matches", wins)
         user.follow(user.type(f"stopgrad finetune adapted --labels labels.csv {tiny} --out {name}").out)
+    user.type(f"stopgrad finetune tuned {tiny} --out NEW_RUN")  # if its labels contradict a guess
     monkeypatch.setattr("stopgrad.training.step_time.TRIED", 2)  # steps that measure the speed
     with dying_at(4):
         user.type(f"stopgrad finetune adapted --labels labels.csv {tiny} --epochs 6 --out stopped")

@@ -89,7 +89,7 @@ def test_a_confirmed_image_of_the_random_sample_is_asked_for_again(prepared):
 
 
 @pytest.mark.ci
-def test_an_earlier_report_stops_scoring_subfolders_once_there_are_other_labels(prepared):
+def test_an_earlier_report_stops_scoring_subfolders_once_there_are_other_labels(prepared, no_near_copies):
     slides(prepared, own_look=True)
     shutil.rmtree("run")
     summary = sg.adapt("slides", "run", weights="patches", quiet=True)
