@@ -35,8 +35,8 @@ export class Label {
     Object.assign(this, { grid, steps: new Steps(), map: new FolderMap(grid), naming: new Naming(grid), results: new Results() });
     Object.assign(this, { asking: new Asking(), summary: new Summary(), progress: new Progress(), questions: new Questions(), sources: make("nav", { className: "sources", ariaLabel: "Images to show" }) });
     this.desk = make(
-      "div", { className: "desk" }, make("div", { className: "side left" }, make("section", {}, make("h2", {}, "Show"), this.sources), this.map.element),
-      grid.element, make("div", { className: "side" }, this.naming.element, this.summary.element, this.asking.element),
+      "div", { className: "desk" }, make("div", { className: "side left" }, make("section", {}, make("h2", {}, "Show"), this.sources), this.map.element, this.asking.element),
+      grid.element, make("div", { className: "side" }, this.naming.element, this.summary.element),
     );
     root.append(this.steps.element, this.progress.alarm, this.desk, this.results.element, this.progress.element);
     store.addEventListener("change", () => this.draw(), { signal });
