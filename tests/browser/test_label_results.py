@@ -281,7 +281,7 @@ def test_each_spelling_of_doubt_is_offered_as_unsure(start):
         page.keyboard.type(typed)
         expect(page.get_by_role("listbox").get_by_role("option").first).to_have_text("UnsureEnter")
         press(page, "Enter")
-        assert {"id": image, "label": "", "asked": "skipped"} in rows()
+        assert (image, "", "skipped") in [(row["id"], row["label"], row["asked"]) for row in rows()]
 
 
 def test_copies_are_set_aside_and_brought_back(start):
