@@ -149,7 +149,7 @@ def main(name: str, *paths: str) -> None:
     plt.savefig(content, dpi=130)
     picture = Image.open(content).convert("RGB")
     if name == "confidence":
-        picture.save(OUT / f"{name}.jpg", quality=85)
+        picture.save(OUT / f"{name}.jpg", quality=66)
     else:
         picture.quantize().save(OUT / f"{name}.png", optimize=True)
 

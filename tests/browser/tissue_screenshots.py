@@ -46,7 +46,7 @@ class Pathologist:
         self.page.mouse.move(0, 0)
         self.page.wait_for_timeout(5000)  # the map follows
         self.page.evaluate(ELSEWHERE, str(Path.cwd()))
-        self.page.screenshot(path=OUT / name, quality=85)
+        self.page.screenshot(path=OUT / name, quality=66)
 
     def label(self):
         count = 0
