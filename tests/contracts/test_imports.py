@@ -68,6 +68,8 @@ UNITS = {path.stem for path in PACKAGE.iterdir() if path.suffix == ".py" or (pat
 def unit_of(name):
     if len(name) > 1 and name[0] == "migrations":
         return MIGRATIONS.get(name[1], "migrations")
+    if name[:2] == ("labels", "tracking"):  # a data set's table is read with its store
+        return "data"
     return name[0] if name and name[0] in UNITS else "__init__"
 
 

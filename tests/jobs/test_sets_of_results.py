@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 import stopgrad as sg
-from stopgrad.data.labels.tracking.choices import Choices
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.label_page import opening
+from stopgrad.labels.tracking.choices import Choices
 from stopgrad.report.colours import colour_at
 
 from .conftest import rows_of

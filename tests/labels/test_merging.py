@@ -12,9 +12,9 @@ import pytest
 
 from stopgrad.classifiers.labels import CHOSEN, RANDOM, RESERVED, Entry
 from stopgrad.data.labels.tables.sheet import REVISION
-from stopgrad.data.labels.tracking.table import Table
 from stopgrad.data.sources import DataSettings, load_all
 from stopgrad.labels.answers import Refusal
+from stopgrad.labels.tracking.table import Table
 from stopgrad.stored.project import ProjectStore
 
 from .conftest import labels_of, opened, paint, read, write
@@ -196,7 +196,7 @@ def test_answers_are_saved_while_a_spreadsheet_locks_the_table(is_first, monkeyp
     copy = read(FILE)
     with monkeypatch.context() as patch:
         patch.setattr(
-            "stopgrad.data.labels.tracking.table.write_text", mock.Mock(side_effect=PermissionError(13, "No"))
+            "stopgrad.labels.tracking.table.write_text", mock.Mock(side_effect=PermissionError(13, "No"))
         )
         answer(page, 5, "b")
         page.catch_up()

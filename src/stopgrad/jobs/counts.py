@@ -10,10 +10,10 @@ from stopgrad._utils.order import natural
 from stopgrad.classifiers.checking import Recall
 from stopgrad.classifiers.sample_shares import SampleFigures
 from stopgrad.data.labels.samples import LEVELS, Study
-from stopgrad.data.labels.tracking.choices import Choices
 from stopgrad.data.usual_names import composed
 from stopgrad.jobs.images import EmbeddedImages
 from stopgrad.labels.known import KnownLabels
+from stopgrad.labels.tracking.choices import Choices
 
 Counts = dict[str, dict[str, dict[str, int]]]
 """For example ``counts["subfolder"]["day1"]["platelet"]``."""

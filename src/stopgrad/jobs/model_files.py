@@ -19,9 +19,9 @@ from stopgrad._utils.files import whole_file, write_text
 from stopgrad.classifiers.cascade import Gate
 from stopgrad.classifiers.earlier import undisclosed
 from stopgrad.classifiers.model import Model
-from stopgrad.data.labels.tracking.choices import Choices
 from stopgrad.errors import UsageError, first_line
 from stopgrad.jobs.model_metadata import ModelMetadata
+from stopgrad.labels.tracking.choices import Choices
 from stopgrad.migrations.classifiers import complete_metadata, thumbnails_in
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.stored.formats import CLASSIFIER, KEY

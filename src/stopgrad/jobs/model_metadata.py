@@ -9,7 +9,6 @@ from typing import Any
 from stopgrad.classifiers.earlier import group_hashes
 from stopgrad.data.files.storage import file_digest
 from stopgrad.data.finding.data_names import folder_of
-from stopgrad.data.labels.tracking.choices import Choices
 from stopgrad.data.objects.store import Objects
 from stopgrad.data.tiles.store import Tiles
 from stopgrad.errors import UsageError
@@ -18,6 +17,7 @@ from stopgrad.jobs.images import ImageSource
 from stopgrad.labels.known import KnownLabels
 from stopgrad.labels.places import Places
 from stopgrad.labels.record import Record
+from stopgrad.labels.tracking.choices import Choices
 
 
 @dataclass(frozen=True)

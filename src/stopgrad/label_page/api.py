@@ -24,7 +24,6 @@ from stopgrad.classifiers.labels import AUDITED, CONFIRMED
 from stopgrad.classifiers.sample_shares import counted_classes
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.finding.set_aside import ARE_ASIDE
-from stopgrad.data.labels.tracking.table import Conflict
 from stopgrad.data.objects.store import Objects
 from stopgrad.data.thumbnails import pixels_at, thumbnail
 from stopgrad.data.tiles._surroundings import surroundings
@@ -47,6 +46,7 @@ from stopgrad.label_page.browsing import Browsing
 from stopgrad.label_page.fields import Fields
 from stopgrad.label_page.replies import GRID, described, reading, row_named
 from stopgrad.labels.answers import login_name, means_unsure
+from stopgrad.labels.tracking.table import Conflict
 from stopgrad.report.colours import colour_at
 from stopgrad.report.conclusions import noun_of
 

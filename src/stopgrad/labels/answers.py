@@ -5,13 +5,13 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from stopgrad.classifiers.labels import CONFIRMED, RANDOM, RESERVED, SKIPPED, Entry
-from stopgrad.data.labels.tracking.lines import Line, class_name
-from stopgrad.data.labels.tracking.table import Conflict, Said
 from stopgrad.data.labels.typed import class_key, is_doubt
 from stopgrad.data.settings import DataSettings
 from stopgrad.data.usual_names import counted
 from stopgrad.errors import UsageError
 from stopgrad.labels.lots import Draw
+from stopgrad.labels.tracking.lines import Line, class_name
+from stopgrad.labels.tracking.table import Conflict, Said
 from stopgrad.stored.answers import UNNAMED, SignedEntry
 
 _NO_LINE = Line("", "")

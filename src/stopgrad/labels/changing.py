@@ -14,10 +14,6 @@ from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.finding.set_aside import paths_aside, write_aside
 from stopgrad.data.labels.tables.sheet import asked_of
 from stopgrad.data.labels.tables.table_columns import heading
-from stopgrad.data.labels.tracking.choices import Choices
-from stopgrad.data.labels.tracking.history import History, Origin
-from stopgrad.data.labels.tracking.lines import Line, check_question, class_name
-from stopgrad.data.labels.tracking.table import Said, Table
 from stopgrad.data.settings import DataSettings
 from stopgrad.data.usual_names import counted
 from stopgrad.errors import UsageError
@@ -28,6 +24,10 @@ from stopgrad.labels.known import KnownLabels
 from stopgrad.labels.layers import Finder, Layers
 from stopgrad.labels.lots import Draw
 from stopgrad.labels.places import link_to
+from stopgrad.labels.tracking.choices import Choices
+from stopgrad.labels.tracking.history import History, Origin
+from stopgrad.labels.tracking.lines import Line, check_question, class_name
+from stopgrad.labels.tracking.table import Said, Table
 from stopgrad.labels.undoing import Steps, travel
 from stopgrad.stored.answers import UNNAMED, SignedEntry
 from stopgrad.stored.project import ASIDE, AUDIT, LABEL, PAGE, READING, SAMPLE, ProjectStore

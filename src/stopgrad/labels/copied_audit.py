@@ -7,10 +7,10 @@ from pathlib import Path
 import numpy as np
 
 from stopgrad.classifiers.audit import Audit
-from stopgrad.data.labels.tracking.history import store_in
-from stopgrad.data.labels.tracking.table import Said, Table
 from stopgrad.errors import UsageError
 from stopgrad.labels.audit_file import Audits
+from stopgrad.labels.tracking.history import store_in
+from stopgrad.labels.tracking.table import Said, Table
 from stopgrad.stored.answers import AUDITED
 from stopgrad.stored.project import AUDIT, SAMPLE, ProjectStore
 

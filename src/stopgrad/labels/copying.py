@@ -5,13 +5,13 @@ from dataclasses import replace
 
 from stopgrad.classifiers.labels import SKIPPED
 from stopgrad.data.labels.interpreter import same
-from stopgrad.data.labels.tracking.history import Origin
-from stopgrad.data.labels.tracking.lines import Line
-from stopgrad.data.labels.tracking.table import Said, Table
 from stopgrad.data.usual_names import some
 from stopgrad.labels.joining import are_measured
 from stopgrad.labels.layers import Finder, Layers, columns_of
 from stopgrad.labels.places import link_to
+from stopgrad.labels.tracking.history import Origin
+from stopgrad.labels.tracking.lines import Line
+from stopgrad.labels.tracking.table import Said, Table
 from stopgrad.stored.answers import SignedEntry
 
 

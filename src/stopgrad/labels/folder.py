@@ -15,7 +15,6 @@ from stopgrad.data.labels.batches import batches_in_paths
 from stopgrad.data.labels.folders.folder_tables import table_of, without_label_rasters
 from stopgrad.data.labels.interpreter import LabelTable
 from stopgrad.data.labels.tables.table_columns import ONLY_SAMPLES
-from stopgrad.data.labels.tracking.lines import Line
 from stopgrad.data.settings import NONE
 from stopgrad.data.sources import AllImages, DataSettings, load_all
 from stopgrad.data.sources.in_memory import names_in_memory
@@ -24,6 +23,7 @@ from stopgrad.data.tiles.grid import file_of
 from stopgrad.data.tiles.store import Tiles
 from stopgrad.embedding.images import ImageSet, is_listed
 from stopgrad.errors import ReadFailure, UsageError
+from stopgrad.labels.tracking.lines import Line
 from stopgrad.runs.images import without_columns
 
 

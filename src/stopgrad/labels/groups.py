@@ -2,10 +2,10 @@
 
 from stopgrad.classifiers.labels import Ints
 from stopgrad.data.labels.interpreter import one_spelling
-from stopgrad.data.labels.tracking.table import Said
 from stopgrad.data.settings import NONE
 from stopgrad.errors import ReadFailure, UsageError
 from stopgrad.labels.layers import Finder, Layers
+from stopgrad.labels.tracking.table import Said
 
 Grouping = dict[int, str]
 

@@ -3,9 +3,9 @@
 from pathlib import Path
 
 from stopgrad.data.finding.data_names import folder_of
-from stopgrad.data.labels.tracking.history import store_in
-from stopgrad.data.labels.tracking.table import Table
 from stopgrad.data.sources import DataSettings
+from stopgrad.labels.tracking.history import store_in
+from stopgrad.labels.tracking.table import Table
 from stopgrad.stored.links import Link, real
 from stopgrad.stored.project import INPUTS, Changes, folder_beside
 

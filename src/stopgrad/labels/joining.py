@@ -9,14 +9,14 @@ from stopgrad.classifiers.labels import RANDOM, RESERVED, SKIPPED, Labels, Mask
 from stopgrad.data.labels.interpreter import same
 from stopgrad.data.labels.label_kinds import check_repeats
 from stopgrad.data.labels.second_answers import about_agreement, differ
-from stopgrad.data.labels.tracking.lines import Line
-from stopgrad.data.labels.tracking.table import Said, Table
 from stopgrad.data.labels.typed import class_key
 from stopgrad.data.usual_names import counted, some
 from stopgrad.labels.groups import batches_in, groupings_of, levels_in, names_in
 from stopgrad.labels.known import KnownLabels, joined
 from stopgrad.labels.layers import Finder, Layers
 from stopgrad.labels.lots import Draw
+from stopgrad.labels.tracking.lines import Line
+from stopgrad.labels.tracking.table import Said, Table
 from stopgrad.runs.seen_labels import Learned
 
 

@@ -13,14 +13,14 @@ from stopgrad.data.labels.interpreter import same
 from stopgrad.data.labels.tables.label_table import GIVEN
 from stopgrad.data.labels.tables.sheet import is_new
 from stopgrad.data.labels.tables.spreadsheet import GivenTable
-from stopgrad.data.labels.tracking.history import History, Origin
-from stopgrad.data.labels.tracking.table import Said, Scope, Table, about_replaced
 from stopgrad.data.settings import NONE, RULES
 from stopgrad.data.sources import DataSettings
 from stopgrad.errors import ReadFailure, UsageError
 from stopgrad.labels.defaults import COLUMNS, OF_SHAPES, Defaults
 from stopgrad.labels.folder import Folder
 from stopgrad.labels.places import Places, link_to
+from stopgrad.labels.tracking.history import History, Origin
+from stopgrad.labels.tracking.table import Said, Scope, Table, about_replaced
 from stopgrad.migrations.tables import adds_to_run, began_as_copy
 from stopgrad.runs.images import without_columns
 from stopgrad.stored.links import Link, pure

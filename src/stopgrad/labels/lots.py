@@ -10,8 +10,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from stopgrad.classifiers.labels import RANDOM, Mask, lots_of
-from stopgrad.data.labels.tracking.content import Contents
-from stopgrad.data.labels.tracking.table import Table
+from stopgrad.labels.tracking.content import Contents
+from stopgrad.labels.tracking.table import Table
 from stopgrad.stored.project import SAMPLE
 
 MOVES = 10

@@ -15,13 +15,13 @@ from typing import Any
 from stopgrad._utils.files import write_text
 from stopgrad.data.files.storage import Place, exists, file_digest, in_bucket, place_of
 from stopgrad.data.finding.data_names import folder_of, is_own
-from stopgrad.data.labels.tracking.choices import Choices
-from stopgrad.data.labels.tracking.content import Fingerprint
-from stopgrad.data.labels.tracking.history import History
 from stopgrad.data.sources import DataSettings
 from stopgrad.data.splits.splits_file import Kept, checksum_of_id
 from stopgrad.data.tiles.grid import file_of, parsed
 from stopgrad.errors import UsageError
+from stopgrad.labels.tracking.choices import Choices
+from stopgrad.labels.tracking.content import Fingerprint
+from stopgrad.labels.tracking.history import History
 from stopgrad.migrations.paths import last_table
 from stopgrad.runs.lineage import are_related
 from stopgrad.runs.loading import LoadedRun

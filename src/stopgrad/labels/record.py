@@ -17,9 +17,6 @@ from stopgrad.data.labels.folders.folder_tables import without_label_rasters
 from stopgrad.data.labels.in_memory.arrays import LabelsLike, is_in_memory
 from stopgrad.data.labels.interpreter import same
 from stopgrad.data.labels.tables.table_columns import heading
-from stopgrad.data.labels.tracking.choices import Choices
-from stopgrad.data.labels.tracking.content import Contents
-from stopgrad.data.labels.tracking.table import Said, Scope, Table
 from stopgrad.data.settings import NONE
 from stopgrad.data.sources import DataSettings
 from stopgrad.data.sources.in_memory import names_in_memory, without_own_labels
@@ -39,6 +36,9 @@ from stopgrad.labels.known import KnownLabels
 from stopgrad.labels.layers import Finder, Layers
 from stopgrad.labels.lots import keep_draw, read_draw
 from stopgrad.labels.places import Places, are_own
+from stopgrad.labels.tracking.choices import Choices
+from stopgrad.labels.tracking.content import Contents
+from stopgrad.labels.tracking.table import Said, Scope, Table
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.runs.seen_labels import Learned
 from stopgrad.runs.whereabouts import keep_objects

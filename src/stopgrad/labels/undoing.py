@@ -2,8 +2,8 @@
 
 from typing import NamedTuple
 
-from stopgrad.data.labels.tracking.history import BESIDE_TABLE
-from stopgrad.data.labels.tracking.table import Conflict, Said, Table
+from stopgrad.labels.tracking.history import BESIDE_TABLE
+from stopgrad.labels.tracking.table import Conflict, Said, Table
 from stopgrad.stored.project import ASIDE, CHOICE, IMAGES, LABEL, PAGE, READ, Changes, ProjectStore, Revision
 
 _KINDS = (LABEL, READ, CHOICE, ASIDE[1], *BESIDE_TABLE)

@@ -1,6 +1,6 @@
 """Say what a table of the labelling page adds to, if it was begun before histories recorded an origin."""
 
-from stopgrad.data.labels.tracking.table import Table
+from stopgrad.labels.tracking.table import Table
 
 
 def adds_to_run(table: Table, is_default: bool) -> bool:

@@ -6,7 +6,6 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from stopgrad.data.labels.tracking.choices import Choices
 from stopgrad.data.objects.store import Objects
 from stopgrad.data.tiles.store import map_columns_last
 from stopgrad.jobs.counts import samples_of, with_conditions
@@ -14,6 +13,7 @@ from stopgrad.jobs.fitting import DOUBTFUL, FIGURES, UNFAMILIAR, UNREADABLE, UNS
 from stopgrad.jobs.images import EmbeddedImages
 from stopgrad.jobs.model_metadata import ModelMetadata
 from stopgrad.labels.known import KnownLabels
+from stopgrad.labels.tracking.choices import Choices
 from stopgrad.report.colours import colours_of
 from stopgrad.stored.run import Run
 

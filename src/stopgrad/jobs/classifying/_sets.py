@@ -15,10 +15,10 @@ from typing import NamedTuple
 
 from stopgrad._utils.shell import quote
 from stopgrad.data.files.receipts import Receipt
-from stopgrad.data.labels.tracking.choices import Choices
 from stopgrad.jobs.classifying._own_tables import files_beside, folders_beside
 from stopgrad.jobs.classifying.result_files import ResultFiles
 from stopgrad.labels.record import Record
+from stopgrad.labels.tracking.choices import Choices
 from stopgrad.migrations.outputs import unfinished_mark
 from stopgrad.stored.formats import KEY, RESULTS
 

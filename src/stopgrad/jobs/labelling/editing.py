@@ -12,10 +12,10 @@ from threading import RLock
 from typing import Any
 
 from stopgrad.classifiers.labels import SKIPPED, Entry
-from stopgrad.data.labels.tracking.table import Conflict
 from stopgrad.data.usual_names import counted
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.labels.answers import Refusal
+from stopgrad.labels.tracking.table import Conflict
 from stopgrad.stored.project import Revision
 
 WRITTEN = 1.0

@@ -18,14 +18,14 @@ from stopgrad.data.labels.shapes.shape_labels import POLYGON
 from stopgrad.data.labels.tables.sheet import REVISION, Sheet, as_text, asked_of
 from stopgrad.data.labels.tables.spreadsheet import GivenTable, clean
 from stopgrad.data.labels.tables.table_columns import CONFIDENCES, HEADINGS, heading
-from stopgrad.data.labels.tracking.content import Contents
-from stopgrad.data.labels.tracking.history import History
 from stopgrad.data.labels.typed import class_key
 from stopgrad.data.settings import DataSettings
 from stopgrad.data.tiles.grid import file_of, parsed_object
 from stopgrad.data.tiles.store import Tiles
 from stopgrad.data.usual_names import some
 from stopgrad.errors import UsageError
+from stopgrad.labels.tracking.content import Contents
+from stopgrad.labels.tracking.history import History
 from stopgrad.stored.answers import ASKED, SKIPPED
 from stopgrad.stored.project import FIRST
 

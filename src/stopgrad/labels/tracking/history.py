@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import Any
 
 from stopgrad._utils.files import link_or_copy
-from stopgrad.data.labels.tracking.choices import Choices
-from stopgrad.data.labels.tracking.content import Fingerprint, Status
 from stopgrad.errors import UsageError
+from stopgrad.labels.tracking.choices import Choices
+from stopgrad.labels.tracking.content import Fingerprint, Status
 from stopgrad.migrations.projects import has_old_files, take_over_files
 from stopgrad.stored import project
 from stopgrad.stored.answers import SignedEntry

@@ -6,12 +6,12 @@ from dataclasses import dataclass, field
 
 from stopgrad.data.labels.interpreter import same
 from stopgrad.data.labels.second_answers import about_repeated_rows, differ
-from stopgrad.data.labels.tracking.content import Contents, Fingerprint
-from stopgrad.data.labels.tracking.history import History
-from stopgrad.data.labels.tracking.lines import Line
 from stopgrad.data.tiles.grid import file_of
 from stopgrad.data.usual_names import some
 from stopgrad.errors import UsageError
+from stopgrad.labels.tracking.content import Contents, Fingerprint
+from stopgrad.labels.tracking.history import History
+from stopgrad.labels.tracking.lines import Line
 
 DECODED = 1000
 """Most images of a table whose pixels are hashed, besides their files."""

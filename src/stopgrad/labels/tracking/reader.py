@@ -9,11 +9,11 @@ from stopgrad.data.assemble import Found, build_parts
 from stopgrad.data.files.storage import Place, place_of
 from stopgrad.data.labels.interpreter import LabelTable
 from stopgrad.data.labels.tables.sheet import Sheet, asked_of
-from stopgrad.data.labels.tracking.content import Contents
-from stopgrad.data.labels.tracking.history import History, has_store
-from stopgrad.data.labels.tracking.table import Said, Scope, Table
 from stopgrad.data.settings import DataSettings
 from stopgrad.errors import UsageError
+from stopgrad.labels.tracking.content import Contents
+from stopgrad.labels.tracking.history import History, has_store
+from stopgrad.labels.tracking.table import Said, Scope, Table
 from stopgrad.stored.project import folder_beside
 from stopgrad.stored.run import RunFolder
 

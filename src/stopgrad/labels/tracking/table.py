@@ -21,9 +21,13 @@ from stopgrad.data.labels.tables.label_table import about_segmentation
 from stopgrad.data.labels.tables.sheet import OF_MAPS, Sheet, as_text, asked_of, csv_text, is_new
 from stopgrad.data.labels.tables.spreadsheet import GivenTable, clean
 from stopgrad.data.labels.tables.table_columns import heading
-from stopgrad.data.labels.tracking import exchange
-from stopgrad.data.labels.tracking.content import Contents
-from stopgrad.data.labels.tracking.history import (
+from stopgrad.data.settings import DataSettings
+from stopgrad.data.tiles.grid import is_region, parsed_object
+from stopgrad.data.usual_names import counted, some
+from stopgrad.errors import ReadFailure, UsageError, first_line
+from stopgrad.labels.tracking import exchange
+from stopgrad.labels.tracking.content import Contents
+from stopgrad.labels.tracking.history import (
     BESIDE_TABLE,
     History,
     Origin,
@@ -31,12 +35,8 @@ from stopgrad.data.labels.tracking.history import (
     is_known,
     store_in,
 )
-from stopgrad.data.labels.tracking.lines import Line, Lines, group_column, names_of, of_any_table, of_sheet
-from stopgrad.data.labels.tracking.placing import DECODED, Placed, Placer
-from stopgrad.data.settings import DataSettings
-from stopgrad.data.tiles.grid import is_region, parsed_object
-from stopgrad.data.usual_names import counted, some
-from stopgrad.errors import ReadFailure, UsageError, first_line
+from stopgrad.labels.tracking.lines import Line, Lines, group_column, names_of, of_any_table, of_sheet
+from stopgrad.labels.tracking.placing import DECODED, Placed, Placer
 from stopgrad.stored import project
 from stopgrad.stored.answers import Entry, SignedEntry
 from stopgrad.stored.project import AUDIT, COMMAND, FIRST, LABEL, SAMPLE, UNMARKED, Changes, Revision
