@@ -2,6 +2,7 @@
 
 import io
 import os
+import re
 
 import numpy as np
 import pytest
@@ -36,6 +37,7 @@ from .label_user import (
     start,
     step,
     table,
+    until,
     visit,
 )
 
@@ -217,10 +219,15 @@ def test_a_point_is_selected_by_a_click_on_its_cell_and_its_mark_hides_nothing(s
 def test_a_picture_that_failed_once_is_asked_for_again(start):
     give_objects(3, 0)
     page = start("field", folder="fields", objects="masks")
-    page.route("**/piece?*", lambda route: route.abort(), times=1)
-    press(page, NEXT)
+    held = []  # the second try waits, since the message would otherwise last only until then
+    page.route(re.compile(r"/piece\?file=f1"), lambda route: (held.append(route), held[1:] or route.abort()))
+    page.keyboard.press(NEXT)
+    until(page, lambda: len(held) == 2)
+    assert held[0].request.url == held[1].request.url
     expect(page.get_by_text("cannot be read")).to_be_visible()
+    held[1].continue_()
     expect(page.get_by_text("cannot be read")).to_have_count(0)
+    assert abs(colour(page, CENTRES[5]) - field("f1")[CENTRES[5][::-1]]).max() < 12
 
 
 def test_long_names_are_shown_where_they_differ_and_samples_are_offered_once(start):

@@ -367,6 +367,8 @@ def test_a_zoom_after_a_digit_keeps_the_label(start):
 def test_a_page_without_its_server_says_so_and_goes_on_with_it(start):
     _, page = give(), start()
     image = shown(page)
+    # a refusal goes after some seconds, which a busy machine may need for the next steps
+    page.evaluate("() => { const now = performance.now(); performance.now = () => now; }")
     page.route("**/api/**", lambda route: route.abort())
     page.keyboard.press("1")
     expect(heading(page)).to_have_text("The images have not come")

@@ -159,8 +159,8 @@ def test_every_band_of_a_tiff_is_visible_and_searched_by(tmp_path, monkeypatch, 
     for i, tile in enumerate(tiles):
         tifffile.imwrite(f"tiles/{i}.tif", tile, photometric="minisblack", planarconfig="separate")
     page = open_page(adapt("tiles", "run"))
-    whole, last = (Image.open(io.BytesIO(page.get(f"image?id=3.tif&band={band}").content)) for band in (0, 6))
-    assert whole.mode == "RGB"
+    page.post("channel", json={"key": "6", "alone": True}).raise_for_status()
+    last = Image.open(io.BytesIO(page.get("image?id=3.tif").content)).convert("L")
     assert np.corrcoef(np.ravel(last), tiles[3, 5].ravel())[0, 1] > 0.99
     best = best_match(page, Path("tiles/3.tif").read_bytes())
     assert (best["id"], best["similarity"]) == ("3.tif", 1)

@@ -7,8 +7,7 @@ import pytest
 import torch
 from PIL import Image
 
-from stopgrad.data.thumbnails import pixels_at, thumbnail
-from stopgrad.data.tiles._surroundings import surroundings
+from stopgrad.data.thumbnails import picture_at, thumbnail
 from stopgrad.networks.adapted import RINGS, pool_rings
 
 from .fields import disc, found, write_study
@@ -27,11 +26,8 @@ def test_rings_are_means_that_no_turn_changes():
 def test_a_picture_has_a_line_around_its_object(around):
     write_study(1)
     part = found("masks").images
-    if around:
-        pixels, frame = surroundings(part, 5)
-        shown = np.asarray(Image.open(io.BytesIO(thumbnail(pixels, 264, frame=frame))))
-    else:
-        shown = pixels_at(part, 5, 88).permute(1, 2, 0).numpy()
+    picture, frame = picture_at(part, 5, side := 264 if around else 88, around=around)
+    shown = np.asarray(Image.open(io.BytesIO(thumbnail(picture, side, frame=frame))))
     y, x = (shown == (255, 255, 0)).all(2).nonzero()  # both show the scene at twice its size
     radii = np.hypot(x - x.mean(), y - y.mean()) / 2
     assert abs(x.mean() - len(shown) / 2) < 2

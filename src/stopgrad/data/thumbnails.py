@@ -9,8 +9,10 @@ import torch
 from PIL import Image, ImageOps
 from torch import Tensor
 
+from stopgrad.data.channel_display import ChannelDisplay
 from stopgrad.data.decoding.decode import UnreadableImage, shrink_to
-from stopgrad.data.objects.store import Objects
+from stopgrad.data.objects.blocks import objects_of
+from stopgrad.data.objects.store import BEYOND
 from stopgrad.data.sample import in_colour
 from stopgrad.data.sources import Part
 from stopgrad.data.tiles._surroundings import surroundings
@@ -20,32 +22,45 @@ from stopgrad.data.workers.parallel import in_parallel
 SMALL = 96
 
 
-def pixels_at(part: Part, row: int, side: int) -> Tensor:
-    """Return an image, uint8 (C, H, W), perhaps shrunk towards ``side``. An object is shown close up.
+def as_picture(pixels: Tensor, display: ChannelDisplay | None = None) -> Any:
+    """Return an image, uint8 (C, H, W), as a grey or colour image of Pillow.
 
-    Raises:
-        UnreadableImage: if it is damaged. No other image stands in for it.
+    Without a ``display``, other bands are mixed by a fixed rule, which is the same for all folders.
     """
-    if isinstance(part.store, Objects) and (close := surroundings(part, row, is_close=True)):
-        return torch.from_numpy(np.array(framed(as_picture(close[0]), close[1], side))).permute(2, 0, 1)
-    return torch.from_numpy(part.decode(row, partial(shrink_to, side)))
-
-
-def as_picture(pixels: Tensor) -> Any:
-    """Return an image (C, H, W) as a grey or colour image of Pillow."""
+    if display is not None and not display.is_plain:
+        return Image.fromarray(display.composed(pixels.numpy()))
     shown = pixels if len(pixels) <= 3 else pixels.float()
     shown = in_colour(shown[None])[0].to(torch.uint8).permute(1, 2, 0).squeeze(2)
     return Image.fromarray(np.ascontiguousarray(shown.numpy()))
 
 
+def picture_at(
+    part: Part, row: int, side: int, display: ChannelDisplay | None = None, around: bool = False
+) -> tuple[Image.Image, Frame | None]:
+    """Return the picture of an image, perhaps shrunk towards ``side``, and its frame in there, if any.
+
+    An object is shown close up. ``around`` adds the surroundings of a tile or an object.
+
+    Raises:
+        UnreadableImage: if it is damaged. No other image stands in for it.
+    """
+    objects = objects_of(part)
+    if not (found := (around or objects is not None) and surroundings(part, row, is_close=not around)):
+        return as_picture(torch.from_numpy(part.decode(row, partial(shrink_to, side))), display), None
+    picture = as_picture(found[0], display)
+    if objects is not None:  # a display would take this grey for a bright stain
+        beyond = Image.fromarray(objects.beyond(part.row(row), picture.width))
+        picture.paste(f"rgb({BEYOND},{BEYOND},{BEYOND})", mask=beyond)
+    return picture, found[1]
+
+
 def thumbnail(
-    pixels: Tensor, side: int, format: str = "PNG", stretch: bool = False, frame: Frame | None = None
+    image: Image.Image, side: int, format: str = "PNG", stretch: bool = False, frame: Frame | None = None
 ) -> bytes:
-    """Encode a whole image (C, H, W), at most ``side`` pixels long. ``stretch`` raises its contrast.
+    """Encode a whole picture, at most ``side`` pixels long. ``stretch`` raises its contrast.
 
     With a ``frame``, it is `framed`.
     """
-    image = as_picture(pixels)
     if frame is None:
         image.thumbnail((side, side))
         image = ImageOps.autocontrast(image, cutoff=0.1) if stretch else image
@@ -55,12 +70,15 @@ def thumbnail(
     return stream.getvalue()
 
 
-def small_jpegs(part: Part, rows: list[int], side: int = SMALL) -> list[bytes | None]:
+def small_jpegs(
+    part: Part, rows: list[int], side: int = SMALL, display: ChannelDisplay | None = None
+) -> list[bytes | None]:
     """Return a thumbnail of each image, or None if it has been damaged since it was embedded."""
 
     def one(row: int) -> bytes | None:
         try:
-            return thumbnail(pixels_at(part, row, side), side, "JPEG")
+            picture, frame = picture_at(part, row, side, display)
+            return thumbnail(picture, side, "JPEG", frame=frame)
         except UnreadableImage:
             return None
 

@@ -19,10 +19,11 @@ from stopgrad.data.decoding.reading import Reading
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.parts import Part
 from stopgrad.data.pictures import pixels_of
-from stopgrad.data.thumbnails import SMALL, small_jpegs, thumbnail
+from stopgrad.data.thumbnails import SMALL, as_picture, small_jpegs, thumbnail
 from stopgrad.data.tiles.grid import is_region
 from stopgrad.embedding.single import vector_of, vector_of_object
 from stopgrad.errors import UsageError
+from stopgrad.jobs.channel_display import display_of
 from stopgrad.jobs.channels import bands_like
 from stopgrad.jobs.images import EmbeddedImages, ImageSource
 from stopgrad.jobs.inference import inference_for
@@ -123,12 +124,13 @@ def search(
         inference = inference_for(source)
         embedded, nearest = inference.search(pictures, query, count)
         found = _named(embedded, nearest)
-        jpegs = small_jpegs(embedded.part, [embedded.row_of[match["id"]] for match in found[:SHOWN]])
+        rows, shown = [embedded.row_of[match["id"]] for match in found[:SHOWN]], display_of(source)
+        jpegs = small_jpegs(embedded.part, rows, display=shown)
     columns = {key: [match[key] for match in found] for key in ("id", "similarity")}
     about = {**embedded.described(), "query": names if is_list else names[0], "exact": embedded.is_exact}
     about["notes"] += inference.notes
     result = Matches({**about, "matches": found}, columns)
-    result._jpegs = (*(thumbnail(pixels, SMALL, "JPEG") for pixels in pictures), *jpegs)
+    result._jpegs = (*(thumbnail(as_picture(pixels, shown), SMALL, "JPEG") for pixels in pictures), *jpegs)
     return result
 
 

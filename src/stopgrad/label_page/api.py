@@ -14,7 +14,6 @@ import numpy as np
 import torch
 from fastapi import APIRouter, Depends, Header, HTTPException, Query, Request, Response
 from fastapi.responses import FileResponse
-from pydantic import BaseModel, Field
 
 from stopgrad._utils.order import natural
 from stopgrad._utils.percent import share_text
@@ -25,8 +24,7 @@ from stopgrad.classifiers.sample_shares import counted_classes
 from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.finding.set_aside import ARE_ASIDE
 from stopgrad.data.objects.store import Objects
-from stopgrad.data.thumbnails import pixels_at, thumbnail
-from stopgrad.data.tiles._surroundings import surroundings
+from stopgrad.data.thumbnails import picture_at, thumbnail
 from stopgrad.data.usual_names import counted
 from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying._conditions import compared_ways, divide_alike
@@ -43,8 +41,22 @@ from stopgrad.jobs.labelling.sampler import Question
 from stopgrad.label_page import choosing
 from stopgrad.label_page.background import PAUSE, Background
 from stopgrad.label_page.browsing import Browsing
+from stopgrad.label_page.displays import Displays
 from stopgrad.label_page.fields import Fields
 from stopgrad.label_page.replies import GRID, described, reading, row_named
+from stopgrad.label_page.requests import (
+    Change,
+    ChannelChange,
+    Conditions,
+    Decision,
+    Goal,
+    LeftOut,
+    Renaming,
+    Reviewed,
+    Samples,
+    Sum,
+    Wanted,
+)
 from stopgrad.labels.answers import login_name, means_unsure
 from stopgrad.labels.tracking.table import Conflict
 from stopgrad.report.colours import colour_at
@@ -57,82 +69,6 @@ Person = Annotated[str, Header(alias="x-person", max_length=1000)]
 """The name that a browser has been given, in the encoding of addresses."""
 
 
-class Change(BaseModel):
-    """A person's `Answer` for an image."""
-
-    id: str
-    label: str = Field("", max_length=1000)
-    asked: Literal["", "chosen", "random", "confirmed", "skipped", "audit", "directed"] = ""
-    before: str = ""
-    stamp: str = ""
-    is_typed: bool = True
-    refuses: str = ""
-    is_ruled_out: bool = False
-    settles: bool = False
-
-
-class Goal(BaseModel):
-    """The share of the table that must be right, or of the classes to ``find``, as for an `Audit`."""
-
-    accuracy: float
-    find: list[str] | None = None
-
-
-class Samples(BaseModel):
-    """A `Question` about shares."""
-
-    by: str | None = None
-
-
-class LeftOut(BaseModel):
-    """The classes that the shares do not count."""
-
-    without: list[str]
-
-
-class Sum(BaseModel):
-    """A sum, and its ``classes``. Without any, it is removed."""
-
-    name: str = Field(min_length=1, max_length=100)
-    classes: list[str]
-
-
-class Conditions(BaseModel):
-    """The condition of some of the samples that ``by`` names. An empty one is removed."""
-
-    by: str
-    conditions: dict[str, Annotated[str, Field(max_length=100)]]
-
-
-class Wanted(BaseModel):
-    """A class, or a question."""
-
-    name: str
-
-
-class Reviewed(BaseModel):
-    """The first ``count`` images that are labelled or else predicted as a class."""
-
-    name: str
-    predicted: bool = False
-    count: int = Field(2 * GRID, ge=1)
-    first: str | None = None
-
-
-class Renaming(BaseModel):
-    """A class and its new name, which may be that of another class."""
-
-    old: str
-    new: str = Field(min_length=1, max_length=1000)
-
-
-class Decision(BaseModel):
-    """Whether the page's answer holds, or the table's. ``ids`` are the images, by default all in question."""
-
-    use_page: bool
-    ids: list[str] | None = None
-
-
 class LabelPage:
     """Answers the page's requests. Each change goes through the `Editor`, and its reply has the new `state`.
 
@@ -142,8 +78,8 @@ class LabelPage:
     def __init__(self, work: Labelling, person: str | None = None) -> None:
         self._person = " ".join((person or "").split()) or login_name()
         self.background, self.editor, self._slow = Background(work, CLASSES.absolute()), Editor(), Lock()
-        self.browsing = Browsing(lambda: self.work)
-        self.fields = Fields(lambda: self.work, self.browsing.overview_of)
+        self.browsing, self.displays = Browsing(lambda: self.work), Displays()
+        self.fields = Fields(lambda: self.work, self.browsing.overview_of, self.displays)
         self._groups: tuple[object, list[dict[str, Any]]] | None = None
         self._threads = torch.get_num_threads()
         data = work.record.settings
@@ -171,7 +107,16 @@ class LabelPage:
         )
         for route in (self.summary, self.result, self.is_unsure, *showing, *self.fields.getting):
             router.add_api_route(f"/{route.__name__}", route, dependencies=[in_place])
-        editing = (self.labels, self.rename, self.undo, self.redo, self.settle, self.split, self.ask)
+        editing = (
+            self.labels,
+            self.rename,
+            self.undo,
+            self.redo,
+            self.settle,
+            self.split,
+            self.ask,
+            self.channel,
+        )
         working = (self.improve, self.cancel, self.classify, self.retry, self.set_aside, self.keep_one)
         checking = (
             self.goal,
@@ -199,7 +144,6 @@ class LabelPage:
             "listing": f"{work.watch.listing} {work.watch.begun_with}",  # once more when they are found again
             "file": str(work.record.path),
             "complete": work.is_complete,
-            "bands": work.record.images.part.channels,
             "aside": sum(one.count or 0 for one in work.record.images.skipped if one.reason == ARE_ASIDE),
             "noun": "object" if isinstance(work.record.images.part.store, Objects) else "image",
             "tiled": work.record.settings.has_scenes,
@@ -211,6 +155,7 @@ class LabelPage:
             return {
                 **about,
                 **edited,
+                **self.displays.state(work),
                 "colours": [colour_at(place) for place in range(len(edited["classes"]))],
                 "counts": list(zip(labels.classes, counts, strict=True)),
                 "needed": 0 if has_enough(labels) else max(BEFORE_RANDOM - sum(counts), 1),
@@ -434,11 +379,16 @@ class LabelPage:
         self.work.record.keep_apart(wanted.name)
         return self._reply(person)
 
+    def channel(self, wanted: ChannelChange, person: Person = "") -> dict[str, Any]:
+        """Change how a channel is shown, also in the report. The choice is kept with the labels."""
+        self.displays.change(self.work, wanted, self._who(person))
+        return self._reply(person)
+
     def image(
-        self, id: str, side: Annotated[int, Query(ge=16, le=4096)] = 192, band: int = 0,
+        self, id: str, side: Annotated[int, Query(ge=16, le=4096)] = 192, shown: str = "",
         stretch: bool = False, around: bool = False, marked: bool = True,
     ) -> Response:  # fmt: skip
-        """Return an image as the run reads it, as PNG: all its bands, or one, counted from 1.
+        """Return an image as the run reads it, as PNG, with its channels as a state has ``shown`` them.
 
         With ``around``, a tile is shown in a frame, within its surroundings. So is an object, whose frame
         is its outline. That is left out unless it is ``marked``.
@@ -446,12 +396,8 @@ class LabelPage:
         work = self.work
         part, row = work.record.images.part, row_named(work, id)
         with reading(id), self._one_thread():
-            scene = surroundings(part, row, not around) if around or isinstance(part.store, Objects) else None
-            pixels, box = scene or (pixels_at(part, row, side), None)
-            if not 0 <= band <= len(pixels):
-                raise UsageError(f"band: the images have {len(pixels)}")
-            shown = pixels[band - 1 : band] if band else pixels
-            png = thumbnail(shown, side, stretch=stretch, frame=box if marked or box is None else ())
+            picture, box = picture_at(part, row, side, self.displays.named(work, shown), around)
+            png = thumbnail(picture, side, stretch=stretch, frame=box if marked or box is None else ())
         return Response(png, media_type="image/png")
 
     def duplicates(self, request: Request) -> list[dict[str, Any]]:

@@ -19,6 +19,7 @@ from stopgrad.data.tiles.scan import paths_of
 from stopgrad.errors import UsageError
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.jobs.labelling.overview import Overview
+from stopgrad.label_page.displays import Displays
 from stopgrad.label_page.replies import reading
 
 PIECE = 512
@@ -34,8 +35,10 @@ Box = Annotated[str, Query(pattern=r"^(-?\d{1,10}(,-?\d{1,10}){3})?$")]
 class Fields:
     """Answers these requests for the labelling that ``work`` returns, whose ``overview`` has the guesses."""
 
-    def __init__(self, work: Callable[[], Labelling], overview: Callable[[Labelling], Overview]) -> None:
-        self._work, self._overview = work, overview
+    def __init__(
+        self, work: Callable[[], Labelling], overview: Callable[[Labelling], Overview], displays: Displays
+    ) -> None:
+        self._work, self._overview, self._displays = work, overview, displays
         self._last: _FieldIndex | None = None
         self.getting = (self.fields, self.field, self.field_classes, self.piece)
 
@@ -81,14 +84,14 @@ class Fields:
 
     def piece(
         self, file: str, level: Annotated[int, Query(ge=0, le=20)] = 0, x: Annotated[int, Query(ge=0)] = 0,
-        y: Annotated[int, Query(ge=0)] = 0, band: Annotated[int, Query(ge=0)] = 0,
+        y: Annotated[int, Query(ge=0)] = 0, shown: str = "",
     ) -> Response:  # fmt: skip
         """Return a square of a field from this corner on, halved ``level`` times, as JPEG."""
         work = self._work()
         index, part = self._index(work), work.record.images.part
-        scene, how = index.scene(file), part.reading
+        scene, how, display = index.scene(file), part.reading, self._displays.named(work, shown)
         height, width = index.objects.sides[scene].tolist()
-        if x >= width or y >= height or band > part.channels:
+        if x >= width or y >= height:
             raise HTTPException(404, "The field has no such part.")
         box = x, y, min(x + (PIECE << level), width), min(y + (PIECE << level), height)
         size = math.ceil((box[2] - x) / 2**level), math.ceil((box[3] - y) / 2**level)
@@ -96,14 +99,14 @@ class Fields:
 
         def jpeg() -> bytes:
             assert how is not None
-            picture, is_whole = picture_of(paths, how, box, size, band)
+            picture, is_whole = picture_of(paths, how, box, size, display)
             if not is_whole:
                 raise UsageError(f"{file}: this part is damaged")
             picture.save(stream := io.BytesIO(), "JPEG", quality=92, subsampling=0)
             return stream.getvalue()
 
         with reading(file):
-            key = "piece", paths[0], work.stamp(int(index.rows_of(scene)[0])), repr(how), box, size, band
+            key = "piece", paths[0], work.stamp(int(index.rows_of(scene)[0])), repr(how), box, size, display
             return Response(RECENT.get(key, jpeg, len), media_type="image/jpeg")
 
     def _index(self, work: Labelling) -> "_FieldIndex":

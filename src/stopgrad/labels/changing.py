@@ -30,7 +30,7 @@ from stopgrad.labels.tracking.lines import Line, check_question, class_name
 from stopgrad.labels.tracking.table import Said, Table
 from stopgrad.labels.undoing import Steps, travel
 from stopgrad.stored.answers import UNNAMED, SignedEntry
-from stopgrad.stored.project import ASIDE, AUDIT, LABEL, PAGE, READING, SAMPLE, ProjectStore
+from stopgrad.stored.project import ASIDE, AUDIT, CHANNELS, LABEL, PAGE, READING, SAMPLE, ProjectStore
 
 KEPT_FOR = 600.0
 """Seconds for which images that one person is shown are offered to no other."""
@@ -189,6 +189,18 @@ class Changing:
                 else "what is counted"
             )
             self._table.revision(said, PAGE, person or login_name(), f"the change of {words}")
+
+    def channels(self) -> dict[str, Any]:
+        """Return what people have chosen for the display of each channel."""
+        with self._threads:
+            self._table.read()
+            return dict(self._table.store.now(CHANNELS))
+
+    def change_channels(self, change: Callable[[dict[str, Any]], dict[str, Any]], person: str = "") -> None:
+        """Give the `channels` a ``change``. It is no step that can be undone."""
+        with self._changing() as (said, _):
+            chosen = change(dict(self._table.store.now(CHANNELS)))
+            self._table.revision(said, PAGE, person or login_name(), more={CHANNELS: chosen})
 
     def set_aside(self, change: Callable[[set[str]], set[str]], words: str, person: str = "") -> None:
         """Give the paths that are set aside a ``change``. Their folder lists them for all commands."""

@@ -10,8 +10,10 @@ from typing import NamedTuple
 from stopgrad._utils.files import JsonObject
 from stopgrad._utils.nouns import names_in, worded
 from stopgrad._utils.percent import UNKNOWN, in_percent, share_text
+from stopgrad.data.channel_display import ChannelDisplay
 from stopgrad.data.usual_names import counted
 from stopgrad.report.batches import batch_table
+from stopgrad.report.channels import channel_legend
 from stopgrad.report.conclusions import difference_table, found_table, noun_of, unit_of
 from stopgrad.report.figures.samples import condition_panels, share_panels, value_boxes
 from stopgrad.report.page import frame, panel, section
@@ -55,6 +57,7 @@ class Content(NamedTuple):
     bibtex: str
     colours: Mapping[str, str]
     fields: Mapping[str, str] = {}
+    display: ChannelDisplay | None = None
 
     def noun(self, way: str) -> str:
         """Return what a sample is called."""
@@ -75,7 +78,7 @@ def render(content: Content) -> str:
         ),
         section("accuracy", "Accuracy", _accuracy(content)),
         section("classes", "Classes" if content.result["classes"] else "Images by value", _classes(content)),
-        *([section("fields", "Marked fields", _fields(content.fields))] if content.fields else []),
+        *([section("fields", "Marked fields", _fields(content))] if content.fields else []),
     ]
     names = [escape(one) for one in (*names_in(content.result), _title(content), *content.caveats)]
     header, *sections = (worded(one, content.result["noun"], names) for one in (_header(content), *sections))
@@ -87,14 +90,15 @@ def render(content: Content) -> str:
     return frame(escape(_title(content)), header, sections, has_charts=has_charts)
 
 
-def _fields(pictures: Mapping[str, str]) -> str:
-    """Show some scenes with their objects, given the SVG of each by its name."""
+def _fields(content: Content) -> str:
+    """Show some scenes with their objects. The ``fields`` have the SVG of each by its name."""
     shown = (
         f'<p><img alt="{escape(name)}, with each object outlined" style="width: 100%; max-width: 900px" '
         f'src="data:image/svg+xml;base64,{base64.b64encode(picture.encode()).decode()}"></p>'
-        for name, picture in pictures.items()
+        for name, picture in content.fields.items()
     )
-    return note("These fields have the most objects of the rarest classes, or are random.") + "".join(shown)
+    says = note("These fields have the most objects of the rarest classes, or are random.")
+    return says + channel_legend(content.display) + "".join(shown)
 
 
 def _title(content: Content) -> str:
@@ -166,7 +170,8 @@ def _classes(content: Content) -> str:
     if sum(one["images"] > 0 for one in content.result["classes"] or ()) > len(content.sheets):
         says += f" Only the {len(content.sheets):,} largest classes have pictures."
     across = max((len(row) for sheet in content.sheets for row in sheet.rows.values()), default=1)
-    return f'{note(says)}<div class="contacts" style="--across:{max(across, 3)}">{sheets}</div>'
+    legend = channel_legend(content.display)
+    return f'{note(says)}{legend}<div class="contacts" style="--across:{max(across, 3)}">{sheets}</div>'
 
 
 def _named(content: Content, name: str) -> str:

@@ -50,7 +50,7 @@ CHOICE, AUDIT, READ, READING, COPY = "choice", "audit", "read", "reading", "copy
 IMAGES, NAMES, ASIDE, SAMPLE, UNMARKED = (
     ("", one) for one in ("image", "name", "aside", "sample", "unmarked")
 )
-INPUTS, CELLS = ("", "inputs"), ("", "cells")
+INPUTS, CELLS, CHANNELS = ("", "inputs"), ("", "cells"), ("", "channel")
 """The topics that all questions share."""
 
 

@@ -72,6 +72,16 @@ def channel_paths(path: str, channels: Sequence[str], root: str = "") -> list[st
     return [_folder_of(channel, above) + match[1] + channel + end for channel in channels]
 
 
+def filter_names(path: str, channels: Sequence[str]) -> list[str]:
+    """Return the filter that MetaMorph names after each channel of an image, or else the channel itself."""
+    names = []
+    for channel, file in zip(channels, channel_paths(path, channels) or [""] * len(channels), strict=True):
+        match = pattern(tuple(channels)).fullmatch(without_identifier(os.path.basename(file)))
+        named = match and re.fullmatch(r"w\d", match[2]) and _FILTER.match(match[3])
+        names.append((named and named[0].strip()) or channel)
+    return names if len(set(names)) == len(names) else list(channels)
+
+
 def _shared(match: re.Match[str]) -> tuple[str, str]:
     """Return what all files of an image have before their channel, and after it."""
     return _VARIES_BEFORE.sub("", match[1]), _VARIES_AFTER.sub("", _after(match))

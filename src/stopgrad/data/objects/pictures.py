@@ -8,6 +8,7 @@ import numpy as np
 import torch
 from PIL import Image
 
+from stopgrad.data.channel_display import ChannelDisplay
 from stopgrad.data.decoding.decode import UnreadableImage, decoding, read_image
 from stopgrad.data.decoding.failures import watched
 from stopgrad.data.decoding.formats import tiff
@@ -23,12 +24,13 @@ _BLOCK = 2048
 
 
 def picture_of(
-    paths: Sequence[str], reading: Reading, box: Sequence[int], size: Sequence[int], band: int = 0
-) -> tuple[Image.Image, bool]:
+    paths: Sequence[str], reading: Reading, box: Sequence[int], size: Sequence[int],
+    display: ChannelDisplay | None = None,
+) -> tuple[Image.Image, bool]:  # fmt: skip
     """Return a part of a scene with this width and height, and whether all of it could be read.
 
-    ``box`` is left, top, right and bottom. A ``band``, counted from 1, is shown alone. A slide is read from
-    the smallest level of its pyramid that is fine enough.
+    ``box`` is left, top, right and bottom. A slide is read from the smallest level of its pyramid that is
+    fine enough.
     """
     stamps, across = list(map(version_of, paths)), box[2] - box[0]
     scene, whole, is_whole = Scene(paths, stamps, _BLOCK), Image.new("RGB", (size[0], size[1]), "white"), True
@@ -53,7 +55,7 @@ def picture_of(
             except UnreadableImage:
                 is_whole = False
                 continue
-            picture = as_picture(pixels[band - 1 : band] if band else pixels)
+            picture = as_picture(pixels, display)
             low, high = np.rint(scale * (np.array([(x, y), (columns.stop, rows.stop)]) - start)).astype(int)
             shown = picture.resize((high - low).clip(1).tolist(), Image.Resampling.BICUBIC, reducing_gap=2)
             whole.paste(shown, tuple(low.tolist()))

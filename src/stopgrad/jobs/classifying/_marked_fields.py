@@ -11,6 +11,7 @@ import numpy as np
 
 from stopgrad._utils.files import whole_file
 from stopgrad.classifiers.labels import Ints
+from stopgrad.data.channel_display import ChannelDisplay
 from stopgrad.data.decoding.reading import Reading
 from stopgrad.data.objects.pictures import picture_of
 from stopgrad.data.objects.store import Objects
@@ -20,14 +21,16 @@ _CORNERS, _SMALLEST = 10, 4
 """The most corners on one side of an outline, and the shown extent below which an object is a dot."""
 
 
-def field_jpeg(objects: Objects, row: int, reading: Reading, size: tuple[int, int], folder: Path) -> bytes:
+def field_jpeg(
+    objects: Objects, row: int, reading: Reading, display: ChannelDisplay, size: tuple[int, int], folder: Path
+) -> bytes:
     """Return a JPEG of the scene of an object, with this width and height. It is kept in ``folder``."""
     scene = int(objects.scene[row])
-    described = repr((size, reading)).encode() + objects.identity(scene, by_content=False)
+    described = repr((size, reading, display)).encode() + objects.identity(scene, by_content=False)
     if (kept := folder / f"{hashlib.sha256(described).hexdigest()[:32]}.overview").is_file():
         return kept.read_bytes()
     box = 0, 0, *objects.sides[scene, ::-1].tolist()
-    whole, _ = picture_of(paths_of(objects.files, scene), reading, box, size)  # damage was reported already
+    whole, _ = picture_of(paths_of(objects.files, scene), reading, box, size, display)  # damage is reported
     whole.save(stream := io.BytesIO(), "JPEG", quality=85)
     with suppress(OSError), whole_file(kept) as temporary:  # the run may be read-only
         temporary.write_bytes(stream.getvalue())

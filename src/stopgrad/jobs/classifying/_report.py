@@ -17,6 +17,7 @@ from stopgrad.data.objects.store import Objects
 from stopgrad.data.sources.in_memory import PYTHON
 from stopgrad.data.thumbnails import small_jpegs
 from stopgrad.data.usual_names import counted
+from stopgrad.jobs.channel_display import display_of
 from stopgrad.jobs.classifying._classification import Classification
 from stopgrad.jobs.classifying._conditions import divide_alike
 from stopgrad.jobs.classifying.class_maps import draw_scenes
@@ -72,6 +73,7 @@ def report_of(result: Classification) -> str:
             cited.bibtex,
             result.colours,
             _fields(result),
+            display_of(result.embedded.source),
         )
     )
 
@@ -124,7 +126,8 @@ def _sheets(result: Classification) -> list[Sheet]:
         chosen.append(own)
     wanted = sorted({row for own in chosen for rows in own.values() for row in rows.tolist()})
     side = LARGE if len(wanted) <= MOST_LARGE else SMALL
-    jpegs = dict(zip(wanted, small_jpegs(result.embedded.part, wanted, side), strict=True))
+    shown = small_jpegs(result.embedded.part, wanted, side, display_of(result.embedded.source))
+    jpegs = dict(zip(wanted, shown, strict=True))
 
     def pictures(rows: Ints) -> list[Picture]:
         shown = [(row, jpeg) for row in rows.tolist() if (jpeg := jpegs[row])]

@@ -20,6 +20,7 @@ from PIL import Image
 
 from stopgrad._utils.files import whole_file
 from stopgrad.classifiers.labels import Ints
+from stopgrad.data.channel_display import ChannelDisplay
 from stopgrad.data.objects.store import Objects
 from stopgrad.data.sources import Part
 from stopgrad.data.thumbnails import as_picture
@@ -27,6 +28,7 @@ from stopgrad.data.tiles.grid import own_start
 from stopgrad.data.tiles.store import Tiles
 from stopgrad.data.usual_names import counted
 from stopgrad.data.workers.parallel import in_parallel
+from stopgrad.jobs.channel_display import display_of
 from stopgrad.jobs.classifying._marked_fields import field_jpeg, object_paths
 from stopgrad.jobs.images import EmbeddedImages
 
@@ -56,18 +58,18 @@ def draw_scenes(
         return
     legend, kinds = _by_class(predictions, colours) if colours else _by_value(np.array(predictions, float))
     rows = np.fromiter(map(part.row, range(len(part))), np.int64)
-    overviews = embedded.source.loaded.folder.vectors / "scenes"
+    overviews, display = embedded.source.loaded.folder.vectors / "scenes", display_of(embedded.source)
     for scene, own in by_scene(tiles, rows):
         if only is not None and tiles.files.name(scene) not in only:
             continue
         if isinstance(tiles, Objects):
             assert part.reading is not None
             size = _shown_size(*tiles.sides[scene].tolist())
-            overview = field_jpeg(tiles, rows[own[0]], part.reading, size, overviews)
+            overview = field_jpeg(tiles, rows[own[0]], part.reading, display, size, overviews)
         elif tiles.sides[scene].max() <= tiles.sizes[scene]:  # an ordinary image
             continue
         else:
-            overview = _overview(part.take(torch.from_numpy(own)), tiles, rows[own], overviews)
+            overview = _overview(part.take(torch.from_numpy(own)), tiles, rows[own], display, overviews)
         picture = "\n".join(_picture(tiles, rows[own], kinds[own].tolist(), legend, overview))
         yield tiles.files.paths[scene], picture
 
@@ -102,18 +104,20 @@ def _shown_size(height: int, width: int) -> tuple[int, int]:
     return max(1, round(width * scale)), max(1, round(height * scale))
 
 
-def _overview(part: Part, tiles: Tiles, rows: Ints, folder: Path) -> bytes:
+def _overview(part: Part, tiles: Tiles, rows: Ints, display: ChannelDisplay, folder: Path) -> bytes:
     """Return a small JPEG of a scene's tiles, as the encoder reads them. It is kept in ``folder``."""
     height, width = tiles.sides[tiles.scene[rows[0]]].tolist()
     boxes = _boxes(tiles, rows)
-    described = repr((SIDE, height, width, boxes, part.reading)).encode() + tiles.digests[rows].tobytes()
+    described = (
+        repr((SIDE, height, width, boxes, part.reading, display)).encode() + tiles.digests[rows].tobytes()
+    )
     if (kept := folder / f"{hashlib.sha256(described).hexdigest()[:32]}.overview").is_file():
         return kept.read_bytes()
     shown = np.rint(np.array(boxes) * (SIDE / max(height, width))).astype(int).tolist()
 
     def shrunk(i: int) -> Any:
         left, top, right, bottom = shown[i]
-        picture = as_picture(torch.from_numpy(part.decode(i)))
+        picture = as_picture(torch.from_numpy(part.decode(i)), display)
         return picture.resize((right - left, bottom - top), Image.Resampling.BOX, reducing_gap=2)
 
     visible = [i for i, (left, top, right, bottom) in enumerate(shown) if right > left and bottom > top]

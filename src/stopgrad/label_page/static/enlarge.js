@@ -1,5 +1,6 @@
 // An image as large as the window, and why it gets its class.
 import { make } from "../page.js";
+import { Channels } from "./channels.js";
 import { button, buttons, link, named, note, showDialog } from "./elements.js";
 import { isBlind, picture, pictureAddress } from "./picture.js";
 import { pageAddress, store } from "./store.js";
@@ -23,22 +24,24 @@ function explanation(image) {
 }
 
 export function enlarge(image) {
-  const { bands, tiled } = store.state, { id } = image;
+  const { tiled } = store.state, { id } = image, channels = new Channels(), closed = new AbortController();
   const around = make("input", { type: "checkbox" }), contrast = make("input", { type: "checkbox" }), marked = make("input", { type: "checkbox", checked: true });
-  const band = make("select", {}, new Option("all", 0), ...Array.from({ length: bands }, (_, i) => new Option(i + 1)));
   const large = picture(image, SIDE);
-  const onchange = () => {
-    large.src = pictureAddress(image, SIDE, { band: band.value, stretch: contrast.checked, around: around.checked, marked: marked.checked });
+  const onchange = ({ target }) => {
+    if ([around, contrast, marked].includes(target)) large.src = pictureAddress(image, SIDE, { stretch: contrast.checked, around: around.checked, marked: marked.checked });
   };
   const dialog = showDialog(
     { className: "enlarged", ariaLabel: id, onchange },
     buttons(
       button("Close", "Escape", () => dialog.close()),
-      make("label", { hidden: bands === 1 }, "Band ", band), make("label", {}, contrast, " More contrast"),
+      make("label", {}, contrast, " More contrast"),
       make("label", { hidden: !tiled }, around, " Surroundings"), make("label", { hidden: store.state.noun !== "object" }, marked, " Outline"),
       link(`Similar ${store.state.noun}s`, pageAddress("search", { id }), { hidden: isBlind(image) }),
       link("Show in its field", pageAddress("field", { id }), { hidden: isBlind(image) || store.state.noun !== "object" }),
     ),
-    make("div", { className: "beside" }, large, explanation(image)), note(id),
+    make("div", { className: "beside" }, large, channels.form, explanation(image)), make("div", { className: "about" }, note(id), channels.legend),
   );
+  dialog.addEventListener("close", () => closed.abort());
+  store.addEventListener("change", () => channels.draw(), { signal: closed.signal });
+  channels.draw(true);
 }

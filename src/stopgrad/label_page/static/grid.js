@@ -1,5 +1,6 @@
 // The one grid of the page. A source fills it; selecting, the keys, saving and undo are the same for all sources.
 import { make } from "../page.js";
+import { Channels } from "./channels.js";
 import { button, number, worded, write } from "./elements.js";
 import { enlarge } from "./enlarge.js";
 import { loaded } from "./picture.js";
@@ -36,6 +37,7 @@ export class Grid {
   #saves = 0; // that are under way
   #anchor; // the tile from which Shift selects
   #sight = new Sight();
+  channels = new Channels();
 
   constructor() {
     this.heading = make("h1");
@@ -58,7 +60,7 @@ export class Grid {
       "div", { className: "buttons actions" }, this.all, this.none, make("span", { className: "gap" }), this.accept, this.previous, this.range, this.next,
     );
     const sizes = make("div", { className: "buttons sizes" }, this.smaller, this.larger);
-    this.element = make("section", { className: "grid", ariaLabel: "Images" }, make("div", { className: "head" }, this.heading, this.controls, sizes), this.about, this.above, this.area, this.actions);
+    this.element = make("section", { className: "grid", ariaLabel: "Images" }, make("div", { className: "head" }, this.heading, this.controls, sizes), make("div", { className: "about" }, this.about, this.channels.legend), this.above, this.area, this.actions);
     new ResizeObserver(() => this.layOut()).observe(this.area);
     this.list.addEventListener("click", (event) => this.clicked(event));
   }
@@ -417,6 +419,7 @@ export class Grid {
       write(this.about, source.picker ? about : worded(about));
     }
     source.draw(page);
+    this.channels.draw(Boolean(source.picker));
     this.panel.hidden = images.length > 0;
     this.list.classList.toggle("captioned", source.hasCaptions);
     for (const tile of this.tiles) tile.draw(this.#selected.has(keyOf(tile.image)), source.caption(tile.image, page));

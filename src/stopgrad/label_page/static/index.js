@@ -6,6 +6,7 @@ import { Grid } from "./grid.js";
 import { listenToKeys } from "./keys.js";
 import { FolderMap } from "./map.js";
 import { Naming } from "./naming.js";
+import { renew } from "./picture.js";
 import { Progress } from "./progress.js";
 import { Questions } from "./questions.js";
 import { Results } from "./results.js";
@@ -36,7 +37,7 @@ export class Label {
     Object.assign(this, { asking: new Asking(), summary: new Summary(), progress: new Progress(), questions: new Questions(), sources: make("nav", { className: "sources", ariaLabel: "Images to show" }) });
     this.desk = make(
       "div", { className: "desk" }, make("div", { className: "side left" }, make("section", {}, make("h2", {}, "Show"), this.sources), this.map.element, this.asking.element),
-      grid.element, make("div", { className: "side" }, this.naming.element, this.summary.element),
+      grid.element, make("div", { className: "side" }, this.naming.element, this.summary.element), grid.channels.form,
     );
     root.append(this.steps.element, this.progress.alarm, this.desk, this.results.element, this.progress.element);
     store.addEventListener("change", () => this.draw(), { signal });
@@ -75,6 +76,7 @@ export class Label {
       countOf(one) ? `${one.name} ${number(countOf(one))}` : one.name, one.href, { title: one.path === "field" ? one.about : worded(one.about), ...(one === entry && { "aria-current": "page" }) },
     )));
     for (const part of [...(entry ? [grid, this.map, this.naming, this.summary, this.asking] : [this.results]), this.progress, this.questions]) part.draw();
+    this.root.querySelectorAll("img").forEach(renew);
     this.root.ariaBusy = entry ? grid.isBusy || Boolean(grid.source?.isBusy) : store.isChanging || this.results.shares.isLoading;
   }
 

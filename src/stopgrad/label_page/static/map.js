@@ -177,6 +177,7 @@ export class FolderMap {
     this.again.hidden = !(ready > count) || this.isLoading || store.state.complete;
     this.pictures.checked = !(dots ?? this.plane.element.clientWidth < ROOMY);
     if (this.plane.hasPictures !== this.pictures.checked) Object.assign(this.plane, { hasPictures: this.pictures.checked }).redraw();
+    if (this.plane.display !== store.state.shown) Object.assign(this.plane, { display: store.state.shown }).redraw(); // which renews its pictures
     if (this.colour.value !== this.colouring) this.colour.value = this.colouring;
     this.colour.lastChild.disabled = !(map?.samples.length > 1);
     if (map) this.#mark();

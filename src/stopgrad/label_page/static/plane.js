@@ -1,7 +1,7 @@
 // The canvas of the map: dots and pictures, zooming, and the lasso.
 import { make } from "../page.js";
 import { cleared, Gestures, isInside } from "./gestures.js";
-import { picture } from "./picture.js";
+import { picture, renew } from "./picture.js";
 
 const PICTURE = 34, CELL = 76; // px of a picture, and of the square that holds at most one
 const REACH = 20; // px that a click may lie from an image
@@ -164,6 +164,7 @@ export class Plane {
   #load(one) {
     const { pictures, ids, order } = this.map;
     if (!pictures.has(one)) pictures.set(one, picture({ id: ids[one], stamp: order }, 2 * PICTURE));
+    renew(pictures.get(one));
     pictures.get(one).onload = () => this.#later();
     if (pictures.size > KEPT) pictures.delete(pictures.keys().next().value);
   }

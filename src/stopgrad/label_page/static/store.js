@@ -17,7 +17,7 @@ const EVERY = 1000; // ms between two looks at the server
 const YIELD = 1000; // ms for which the figures wait for the grid's images
 const READING = 8000; // ms for which a refusal outlasts the change that has caused it
 const SILENT = "The server does not answer. Start stopgrad label again.";
-const REPEATABLE = ["labels", "undo", "redo"]; // the server does these once, however often they arrive
+const REPEATABLE = ["labels", "undo", "redo", "channel"]; // the server does these once, however often they arrive
 const pause = (time) => new Promise((resolve) => { setTimeout(resolve, time); });
 
 /**

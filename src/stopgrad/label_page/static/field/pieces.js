@@ -23,7 +23,7 @@ export class Pieces {
   }
 
   /** Draws a `box` of a field, in its pixels. Coarser pieces stand in for those that are missing. Returns whether any cannot be read. */
-  paint(context, { file, stamp, width, height }, band, box, scale) {
+  paint(context, { file, stamp, width, height }, shown, box, scale) {
     const top = Math.max(0, Math.ceil(Math.log2(Math.max(width, height) / SIDE)));
     const finest = Math.min(top, Math.max(0, Math.floor(0.25 - Math.log2(scale * devicePixelRatio))));
     let hasFailed = false;
@@ -32,7 +32,7 @@ export class Pieces {
       const side = SIDE * 2 ** level, seam = 0.5 / scale;
       for (let y = Math.floor(Math.max(0, box[1]) / side) * side; y < Math.min(height, box[3]); y += side) {
         for (let x = Math.floor(Math.max(0, box[0]) / side) * side; x < Math.min(width, box[2]); x += side) {
-          const source = address("piece", { file, stamp, level, x, y, band }), image = this.#images.get(source);
+          const source = address("piece", { file, stamp, level, x, y, shown }), image = this.#images.get(source);
           if (image) this.#images.set(this.#images.delete(source) && source, image);
           hasFailed ||= this.#failed.has(source);
           if (image?.naturalWidth) context.drawImage(image, x, y, Math.min(side + seam, width - x), Math.min(side + seam, height - y));

@@ -17,7 +17,7 @@ const middleOf = ({ x, y, width, height }) => [x + (width || 1) / 2, y + (height
  */
 export class FieldView {
   element = make("canvas", { role: "img", ariaLabel: "The field with its objects. “Select all” lists those in view." });
-  band = 0;
+  shown = ""; // the display of the channels
   hasOutlines = true;
   isBright = false;
   selected = new Set(); // ids
@@ -178,7 +178,7 @@ export class FieldView {
   /** The rarest colour comes last, and so lies on top. */
   #paintField(context) {
     this.#enter(context);
-    this.hasFailed = this.#pieces.paint(context, this.field, this.band, this.box, this.scale);
+    this.hasFailed = this.#pieces.paint(context, this.field, this.shown, this.box, this.scale);
     if (this.isBright) { // the picture is added to itself
       context.save();
       Object.assign(context, { globalCompositeOperation: "lighter" }).resetTransform();

@@ -33,12 +33,10 @@ export class Field extends Source {
   choice = make("select", { ariaLabel: "Field", onchange: () => this.turn(0, this.choice.value) });
   previous = button("", "ArrowLeft", () => this.turn(-1), { ariaLabel: "Previous field", title: "Previous field" });
   next = button("", "ArrowRight", () => this.turn(1), { ariaLabel: "Next field", title: "Next field" });
-  band = make("select", { onchange: () => this.restyle() }, new Option("all", 0), ...Array.from({ length: store.state.bands }, (_, at) => new Option(at + 1)));
   outlines = make("input", { type: "checkbox", checked: true, onchange: () => this.restyle() });
   bright = make("input", { type: "checkbox", onchange: () => this.restyle() });
   controls = [
-    this.previous, this.choice, this.next, make("label", { hidden: store.state.bands === 1 }, "Band ", this.band), make("label", {}, this.outlines, " Outlines"),
-    make("label", {}, this.bright, " Brighter"),
+    this.previous, this.choice, this.next, make("label", {}, this.outlines, " Outlines"), make("label", {}, this.bright, " Brighter"),
   ];
   tip = make("div", { className: "tip", ariaHidden: "true", hidden: true });
   legend = make("div", { className: "legend", tabIndex: 0 });
@@ -69,7 +67,7 @@ export class Field extends Source {
 
   restyle() {
     document.activeElement.blur();
-    Object.assign(this.view, { band: this.band.value, hasOutlines: this.outlines.checked, isBright: this.bright.checked }).redraw();
+    Object.assign(this.view, { hasOutlines: this.outlines.checked, isBright: this.bright.checked }).redraw();
   }
 
   async find() {
@@ -203,6 +201,7 @@ export class Field extends Source {
     this.choice.title = `${file}, field ${at + 1} of ${number(files.length)}`;
     [this.previous.disabled, this.next.disabled] = [at < 1, at + 1 >= files.length];
     this.picker.classList.toggle("waiting", !field);
+    if (this.view.shown !== store.state.shown) Object.assign(this.view, { shown: store.state.shown }).redraw();
     this.view.mark(this.grid.selection.map(({ id }) => id));
     if (!field || page === this.#page) return;
     // the grid knows of an answer before the next classes have come

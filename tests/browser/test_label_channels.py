@@ -1,0 +1,110 @@
+"""The page on cells with several stains: their display, and why a cell gets its class."""
+
+import io
+import shutil
+from pathlib import Path
+
+import numpy as np
+import pytest
+from PIL import Image
+from playwright.sync_api import expect
+
+import stopgrad as sg
+
+from ..objects.fields import read_rows
+from ..objects.planted import ACROSS, STEP, data_of, write_planted
+from ..objects.real_cells import with_tiny_network
+from .label_user import FILE, check_accessibility, idle, in_field, start, table, until, visit
+
+__all__ = ["start"]
+
+
+@pytest.fixture(scope="module")
+def made(tmp_path_factory):
+    with pytest.MonkeyPatch.context() as patch:
+        with_tiny_network(folder := tmp_path_factory.mktemp("stains"), patch)
+        write_planted(folder / "study", "rim", "w3", fields=5)
+        sg.adapt(data_of(folder / "study"), folder / "study/run", brief=True, views=1, quiet=True)
+        sg.classify(folder / "study/run", folder / "all.csv", labels=folder / "study/labels.csv", quiet=True)
+    return folder
+
+
+@pytest.fixture
+def open_(made, start):
+    """Return ``start`` for these cells, of which half have a label."""
+    shutil.copytree(made / "study", Path("study"))
+    rows = (f"{row['id']},{row['label']},chosen\n" for row in read_rows(made / "all.csv") if row["label"])
+    FILE.write_text("id,label,asked\n" + "".join(rows), "utf-8")
+    return lambda path: start(path, run="study/run")
+
+
+def lights(page, picture):
+    """Return whether the cell in the middle of a picture has red, green and blue, as it is on the screen."""
+    page.wait_for_function("one => one.complete", arg=picture.element_handle())
+    pixels = np.asarray(Image.open(io.BytesIO(picture.screenshot())).convert("RGB"))
+    return (pixels[len(pixels) // 2, pixels.shape[1] // 2] > 40).tolist()
+
+
+def test_channels_are_switched_named_and_coloured_in_every_view_and_page(open_, start):
+    page, other, labels = open_("review"), open_("field"), table()
+    tile, legend = page.locator(".tile img").first, page.get_by_label("Legend of the channels")
+    assert lights(page, tile) == [True] * 3
+    for name in ("w1", "w4"):
+        legend.get_by_label(name).uncheck()
+    until(page, lambda: lights(page, tile) == [True, True, False])
+
+    page.locator(".tile img").first.click()
+    legend.get_by_role("button", name="Channels").click()
+    check_accessibility(page)
+    page.get_by_label("Name of w2").fill("")
+    page.keyboard.type("2<b>GFP\n")  # these keys would label the selected cell
+    expect(legend).to_contain_text("2<b>GFP")
+    page.get_by_role("button", name="Only 2<b>GFP").click()
+    page.get_by_label("Colour of 2<b>GFP").fill("#0000ff")
+    until(page, lambda: lights(page, tile) == [False, False, True])
+    high = page.get_by_label("2<b>GFP: full colour at")
+    before = high.input_value()
+    high.fill("1")
+    high.press("Enter")
+    expect(page.get_by_label("Display of the channels")).to_contain_text("must end above its start")
+    expect(high).to_have_value(before)
+    page.get_by_label("2<b>GFP: high end").press("End")
+    expect(high).not_to_have_value(before)
+    idle(page)
+    after = high.input_value()
+    page.keyboard.press("Escape")
+    expect(high).to_be_hidden()
+    assert table() == labels
+
+    def in_the_field():
+        x, y = in_field(other, (STEP // 2 + 3,) * 2, (ACROSS * STEP,) * 2)
+        return np.asarray(Image.open(io.BytesIO(other.screenshot())))[int(y), int(x), :3] > 40
+
+    other.get_by_label("Outlines").uncheck()
+    until(other, lambda: in_the_field().tolist() == [False, False, True])
+
+    start.stop()
+    page = open_("review")
+    page.get_by_role("button", name="Enlarge").first.click()
+    dialog = page.get_by_role("dialog")
+    large = dialog.locator(".beside img").first
+    assert lights(page, large) == [False, False, True]
+    dialog.get_by_role("button", name="Channels").click()
+    expect(dialog.get_by_label("2<b>GFP: full colour at")).to_have_value(after)
+    dialog.get_by_label("Show w3").check()
+    until(page, lambda: lights(page, large) == [True, False, True])
+
+
+def test_photographs_have_no_legend_until_a_channel_is_changed(start):
+    page = start("grid")
+    visit(page, "One by one")
+    legend = page.get_by_label("Images", exact=True).get_by_label("Legend of the channels")
+    expect(legend).to_be_hidden()
+    page.get_by_role("button", name="Enlarge").click()
+    page.get_by_role("dialog").get_by_role("button", name="Channels").click()
+    page.get_by_role("button", name="Only green").click()
+    page.get_by_role("button", name="Close").click()
+    expect(legend.get_by_label("red")).not_to_be_checked()
+    for name in ("red", "blue"):
+        legend.get_by_label(name).click()
+    expect(legend).to_be_hidden()
