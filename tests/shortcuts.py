@@ -185,5 +185,5 @@ def no_near_copies() -> Iterator[None]:
     import torch
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("stopgrad.evaluation.copies.likeness", lambda first, *_: torch.zeros(len(first)))
+        patch.setattr("stopgrad.evaluation.scored.likeness", lambda first, *_: torch.zeros(len(first)))
         yield

@@ -15,7 +15,7 @@ from torch.nn.functional import adaptive_avg_pool2d
 
 from benchmarks.harness import markdown, options, save
 from stopgrad.data.sources import ArrayPart, DataSettings, load_dataset
-from stopgrad.evaluation.copies import find_copies
+from stopgrad.evaluation.scored import find_copies
 
 SIDE, COPIES = 64, 200
 
@@ -43,7 +43,7 @@ def main():
     parser.add_argument("folders", nargs="+", type=Path)
     arguments, rows = parser.parse_args(), [["images", "unchanged test images", *CHANGES]]
     for folder in arguments.folders:
-        data = load_dataset(DataSettings(name=str(folder), image_size=SIDE))
+        data = load_dataset(DataSettings(name=str(folder), image_size=SIDE, channels=3))
         originals = [Image.fromarray(x.permute(1, 2, 0).numpy()) for x in data.train.images[:COPIES]]
         copies = (np.stack([change(image) for image in originals]) for change in CHANGES.values())
         tried = [data.test.images, *(torch.from_numpy(x).permute(0, 3, 1, 2) for x in copies)]

@@ -3,7 +3,8 @@
 The commands are those of the run's report, and one for every further fix with flags that `stopgrad diagnose`
 lists. A remedy works if its encoder's kNN accuracy ends above that of the untrained encoder. Runs are kept
 in --work and are not made again, so the script can be continued. A rescue that began again with one change
-has made the same training as the command with that change, which is therefore not repeated.
+has made the same training as the command with that change, which is therefore not repeated. --write keeps
+the stored rows of the faults that --only leaves out.
 """
 
 import hashlib
@@ -65,7 +66,7 @@ def row(fault: str, flags: str, run: Run) -> dict[str, Any]:
         "verdict": run.diagnosis and run.diagnosis.words,
         "knn": run.summary.get("knn"),
         "untrained": run.before[1]["knn"],
-        "rescues": [one["changes"] for one in run.summary["rescues"] if flags == RESCUE],
+        "rescues": len(run.summary["rescues"]) * (flags == RESCUE),
     }
     print(json.dumps(found), run.path, flush=True)
     return found
@@ -77,12 +78,14 @@ def page(rows: list[dict[str, Any]]) -> str:
     lines = (
         [one["fault"], f"`{one['flags']}`" if one["flags"] else "left alone", one["verdict"],
          *("-" if one[key] is None else f"{100 * one[key]:.1f}" for key in ("knn", "untrained")),
-         len(one["rescues"]) or ""]
+         one["rescues"] or ""]
         for one in rows
     )  # fmt: skip
     table = harness.markdown([["fault", "remedy", "verdict", "kNN, %", "untrained", "rescues"], *lines])
     said = f"{worked} of {len(remedies)} suggested commands end above the untrained encoder."
-    return "\n\n".join([f"`{harness.typed(__spec__)}`", harness.machine("torch"), said, table])
+    return "\n\n".join(
+        [f"`python -m {__spec__.name} --work WORK --write`", harness.machine("torch"), said, table]
+    )
 
 
 def main() -> None:
@@ -106,9 +109,11 @@ def main() -> None:
             if not later and not first["back_to"]:
                 made[as_flags(first["changes"])] = rescued
         rows += [row(fault, flags, made.get(flags) or trained(one)) for flags, one in commands.items()]
+    stored = [one for one in harness.load("remedies").get("rows", ()) if one["fault"] not in given.only]
+    rows = sorted([*stored, *rows], key=lambda one: list(BROKEN).index(one["fault"]))
     print(text := page(rows))
     if given.write:
-        harness.save("remedies", text)
+        harness.save("remedies", text, {"rows": rows})
 
 
 if __name__ == "__main__":

@@ -17,6 +17,7 @@ from stopgrad.adaptation.guesses import SYMMETRIES, LabelledPart, contradicted
 from stopgrad.data.invariances import ignoring, keeping, named_in, symmetries_in
 from stopgrad.data.sources import ArrayPart
 from stopgrad.data.views import preset
+from stopgrad.errors import UsageError
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.label_page.background import Background
@@ -144,6 +145,9 @@ def test_mirrored_classes_are_learned_by_every_command_that_gets_the_labels(monk
     for _ in range(2):
         assert "first-refit1 replaces it" in str(sg.classify("first", labels=labels)["notes"])
     assert share_right("first", truth, labels) > 0.95
+    later = saved(letters("mirrored", 160)[120:], "later")
+    table = sg.classify("first", data="later", classifier="first", quiet=True).table
+    assert (table["class"] == table["id"].map(later)).mean() > 0.9
     assert not Path("first-refit2").exists()
     assert "flip" not in sg.adapt("data", "labelled", labels=labels, **BRIEF)["adapted"]["ignored"]
     about = sg.refit("first", labels, "refitted", quiet=True)["adapted"]
@@ -156,6 +160,27 @@ def test_mirrored_classes_are_learned_by_every_command_that_gets_the_labels(monk
 
     sg.adapt("data", "given", ignore="flip", **BRIEF)
     assert sg.refit("given", labels, "still", quiet=True)["adapted"]["ignored"] == ["flip"]
+
+
+@pytest.mark.ci
+def test_a_run_that_is_made_again_for_a_second_question_still_answers_the_first(monkeypatch):
+    truth = saved(letters("mirrored", 120), "data")
+    rows = (f"{name},{'xy'[at // 24]},,{truth[name]},\n" for at, name in enumerate(list(truth)[:48]))
+    Path("labels.csv").write_text("id,label,asked,side,side_asked\n" + "".join(rows), "utf-8")
+    sg.adapt("data", "first", **BRIEF)
+    monkeypatch.setattr("stopgrad.jobs.classifying._guesses.CONFUSED", 0.05)
+    assert sg.classify("first", labels="labels.csv", question="side", quiet=True)["run"] == "first-refit1"
+    assert set(sg.classify("first", quiet=True).table["class"]) == {"x", "y"}
+
+
+@pytest.mark.ci
+def test_a_trained_encoder_that_ignores_what_tells_the_classes_apart_writes_no_table(monkeypatch):
+    labels = saved(letters("mirrored", 64), "data")
+    sg.pretrain("data", "simsiam", "first", views="mild", batch_size=16, **TINY)
+    monkeypatch.setattr("stopgrad.jobs.classifying._guesses._wrong_symmetries", lambda *_: {"flip"})
+    with pytest.raises(UsageError, match=r"first ignores flips.*stopgrad finetune first --out"):
+        sg.classify("first", "classes.csv", labels=labels, quiet=True)
+    assert not Path("classes.csv").exists()
 
 
 @pytest.mark.ci

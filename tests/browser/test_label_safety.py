@@ -51,7 +51,7 @@ def test_excels_plain_csv_is_read_while_the_page_is_open(start):
     FILE.write_bytes(text.encode("cp1252"))
     expect(page.get_by_text("Drüse").first).to_be_visible()
     labels |= answer(page, 1) | {"001.png": "Drüse"}
-    saved = list(csv.DictReader(FILE.read_text("utf-8-sig").splitlines(), delimiter=";"))
+    saved = list(csv.DictReader(FILE.read_text("cp1252").splitlines(), delimiter=";"))
     assert {row["id"]: row["label"] for row in saved if row["label"]} == labels
     assert [row["note"] for row in saved if row["note"]] == ["später prüfen"]
 

@@ -68,3 +68,14 @@ def test_each_start_the_page_and_its_table_warn_and_the_advice_keeps_the_labels(
         cli.main()
     assert not ended.value.code
     assert (Path(seen[0]["run"]).name, seen[0]["labelled"]) == (f"{new.out.name}-again1", 12)
+
+
+@pytest.mark.parametrize("out", [None, "runs/first"])
+def test_the_way_without_a_download_continues_the_run_that_holds_the_labels(
+    out, waves, tmp_path, monkeypatch
+):
+    monkeypatch.chdir(tmp_path)
+    (failed := NewRun.of(waves, None, "cpu", out)).begin()
+    assert NewRun.of(waves, None, "cpu", out, weights="patches").out == failed.out
+    (failed.out / "config.yaml").touch()  # it has its networks, and is being adapted
+    assert NewRun.of(waves, None, "cpu", weights="patches").out != failed.out

@@ -196,7 +196,7 @@ def test_answers_are_saved_while_a_spreadsheet_locks_the_table(is_first, monkeyp
     copy = read(FILE)
     with monkeypatch.context() as patch:
         patch.setattr(
-            "stopgrad.labels.tracking.table.write_text", mock.Mock(side_effect=PermissionError(13, "No"))
+            "stopgrad.labels.tracking.table.whole_file", mock.Mock(side_effect=PermissionError(13, "No"))
         )
         answer(page, 5, "b")
         page.catch_up()

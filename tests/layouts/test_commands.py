@@ -16,8 +16,10 @@ from sklearn.neighbors import KNeighborsClassifier
 import stopgrad as sg
 from stopgrad import jobs
 from stopgrad.adaptation import pipeline
+from stopgrad.data.sources import ArrayPart
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.copies import NEAR, likeness
+from stopgrad.evaluation.scored import find_copies
 from stopgrad.report.answer import answer
 from stopgrad.report.data import what_was_read
 from stopgrad.stored.run import Run
@@ -247,6 +249,26 @@ def test_a_shared_border_of_nodata_makes_no_copy():
     for tile in tiles:
         tile[:, :8] = 0
     assert likeness(tiles[1:], tiles[:-1]).max() < NEAR < likeness(tiles, [x // 2 for x in tiles]).min()
+
+
+def near_copies(test, train):
+    parts = [ArrayPart(torch.stack(images), None, []) for images in (test, train)]
+    return find_copies(*parts, *(part.images.flatten(1).float() for part in parts)).near.tolist()
+
+
+def test_two_dots_on_an_empty_sky_are_no_copies():
+    y, x = torch.meshgrid(*[torch.arange(64.0) - 32] * 2, indexing="ij")
+    dots = [(255 * torch.exp(-(x**2 + y**2) / width)).byte()[None] for width in (6, 7)]
+    assert likeness(dots[:1], dots[1:]) > NEAR
+    assert near_copies(dots[:1], dots[1:]) == [False]
+
+
+def test_a_frame_in_which_something_has_appeared_is_no_copy_of_the_empty_one():
+    empty = torch.from_numpy(np.array(Image.fromarray(picture(0)).resize((128, 128)))).permute(2, 0, 1)
+    visited = empty.clone()
+    visited[:, 60:66, 60:66] = torch.tensor([255, 0, 255])[:, None, None]
+    assert likeness([visited], [empty]) > NEAR
+    assert near_copies([visited, empty // 2], [empty]) == [False, True]
 
 
 @pytest.mark.slow

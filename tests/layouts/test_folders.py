@@ -143,6 +143,14 @@ def test_a_subfolder_that_is_in_train_is_not_tested(tmp_path):
     assert list(read(tmp_path, group="none")[1].values()).count("test") == 8
 
 
+def test_a_given_test_part_is_not_replaced_if_each_split_numbers_its_own_clips(tmp_path):
+    fill(tmp_path, *braceexpand("{train/{a,b}/clip{1..6},test/{a,b}/clip{1,2}}"), count=2)
+    with pytest.raises(UsageError, match=r"8 of 8 test images, such as test/a/clip1.*data.group=none"):
+        load_dataset(at(tmp_path))
+    tested = load_dataset(at(tmp_path, group="none")).test.ids
+    assert [name.partition("/")[0] for name in tested] == ["test"] * 8
+
+
 def test_a_folder_beside_images_is_not_learned_unasked(tmp_path):
     fill(tmp_path, "images", "1st_manual")
     with pytest.raises(UsageError, match=r"1st_manual/ may hold masks.*data.exclude.*data.layout=flat"):

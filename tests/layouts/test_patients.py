@@ -5,7 +5,7 @@ import pydicom
 import pytest
 
 import stopgrad as sg
-from stopgrad.data.sources import load_all
+from stopgrad.data.sources import load_all, load_dataset
 from stopgrad.errors import UsageError
 
 from ..adaptation.savings import assume_a_pace, batch_quickly, choose_quickly
@@ -58,8 +58,10 @@ def test_one_id_for_all_patients(tmp_path):
 
 def test_given_splits_that_share_patients(tmp_path):
     patients = scans(tmp_path, "{split}/c{label}/{patient}-{i}.dcm")
-    _, splits, notes = read(tmp_path)
-    assert "12 images of test left out" in notes
+    with pytest.raises(UsageError, match=r"12 of 12 test images.*data.layout=any/class") as error:
+        load_dataset(at(tmp_path))
+    assert "SECRET" not in str(error.value)
+    splits = read(tmp_path, layout="any/class")[1]
     used = {(patients[name], split) for name, split in splits.items() if split != "unused"}
     assert (len(used), {split for _, split in used}) == (12, {"train", "val", "test"})
     with pytest.raises(UsageError, match=r"is in test \(test/") as error:

@@ -7,6 +7,7 @@ import shutil
 import pytest
 from PIL import Image
 
+from stopgrad._utils.text_files import encode
 from stopgrad.config.parse import assignment
 from stopgrad.data.files.blobs import Texts
 from stopgrad.data.labels.tables.label_table import read_tables
@@ -141,7 +142,7 @@ def test_numbers_in_other_columns_are_not_taken_for_files(content, tmp_path, tab
 
 WESTERN = ["Grün", "é", "µ", "5 µm", "Möwe", "forêt", "maçã", "blå"]
 WESTERN += ["dañado", "20°C", "a – b", "cm²", "cœur", "Crohn’s", "björk", "chêne", "ærfugl", "AÇÃO"]
-WESTERN += ["naïve", "abîmé", "rivière", "später prüfen", "à vérifier"]
+WESTERN += ["naïve", "abîmé", "rivière", "später prüfen", "à vérifier", "Größe", "„übel“", "¿qué?", "5 mm³"]
 OTHERS = ["ağaç", "pušis", "kočka", "собака", "猫", "正常", "고양이"]
 
 
@@ -153,6 +154,34 @@ def test_letters_are_read_as_they_were_typed(encoding, rows, table):
         in_a_note = "".join(f"img_{i:03}.jpg;x;{word * (i == 1)}\r\n" for i in range(rows))
         for text in (f"file;label;note\r\n{body}" for body in (as_class, in_a_note)):
             assert read_text(table(text.encode(encoding)))[0] == text
+
+
+ELSEWHERE = {
+    "cp1251": ["да", "собака", "здоровый лист"], "cp1253": ["υγιές"], "cp1250": ["żółty", "zdravý", "łąka"],
+    "cp1254": ["ağaç", "sağlıklı", "yeşil"], "cp1257": ["pušis", "beržas"], "cp932": ["良品", "きず", "正常"],
+    "gbk": ["正常", "合格"], "cp949": ["고양이"], "mac_roman": ["Grün", "forêt", "Möwe"], "cp850": ["Grün"],
+}  # fmt: skip
+
+
+@pytest.mark.parametrize("code_page", ELSEWHERE)
+def test_other_alphabets_are_not_read_as_western_letters(code_page, table):
+    for word in ELSEWHERE[code_page]:
+        with pytest.raises(UsageError, match="save it as UTF-8"):
+            read_text(table(f"id;label;note\r\na.png;x;\r\nb.png;x;{word}\r\n".encode(code_page)))
+
+
+def test_a_word_that_passes_for_a_western_one_keeps_its_bytes(table):
+    sheet = Sheet.read(table("id;label\na.png;kočka\n".encode("cp1250")))
+    sheet.put(at := sheet.add_line("b.png"), "label", "pes")
+    written = encode(csv_text(sheet.cells, ";"), sheet.encoding)
+    assert written.decode("cp1250") == "id;label\na.png;kočka\nb.png;pes\n"
+    sheet.put(at, "label", "猫")
+    assert read_text(table(encode(csv_text(sheet.cells), sheet.encoding)))[0].endswith("b.png,猫\n")
+
+
+def test_rows_in_two_encodings_are_refused(table):
+    with pytest.raises(UsageError, match=r"line 2: .* save it as UTF-8"):
+        read_text(table("id,label\na.png,Grün\n".encode() + "b.png,Grün\n".encode("cp1252")))
 
 
 @pytest.mark.parametrize("encoding", ["utf-16-le", "utf-16-be"])

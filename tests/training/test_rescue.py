@@ -3,6 +3,7 @@ import shlex
 import shutil
 from functools import partial, reduce
 from itertools import chain, repeat
+from types import SimpleNamespace
 
 import pytest
 import torch
@@ -118,6 +119,15 @@ def test_a_usual_weight_decay_is_not_lowered():
     assert lowered("adamw", 5.0) == "--set optimizer.weight_decay=0.05"
 
 
+def test_with_less_weight_decay_a_linear_predictor_also_learns_faster():
+    def lowered(method):
+        found = remedies("complete-collapse", method=method, optimizer={"weight_decay": 0.3})
+        return next(flags for change, flags in found.items() if "lower the weight decay" in change)
+
+    assert "weight_decay=0.0004 --set optimizer.predictor.lr_scale=10" in lowered("byol-lp")
+    assert "predictor" not in lowered("byol")
+
+
 def test_a_run_with_a_teacher_gets_no_slow_target():
     def slow(**changes):
         return "target.kind=ema" in str(remedies("complete-collapse", method="simsiam", **changes))
@@ -170,6 +180,21 @@ def test_the_only_remedy_of_a_planted_fault_gives_the_sound_method(broken, verdi
 
 def rescues_of(path):
     return read_rescues(RunFolder(path))[0]
+
+
+@pytest.mark.parametrize(
+    ("verdict", "step", "is_timed", "is_rescued"),
+    [
+        ("complete-collapse", 50, True, True), ("complete-collapse", 51, True, False),
+        ("complete-collapse", 99, False, True), ("diverged", 99, True, True),
+    ],
+)  # fmt: skip
+def test_a_run_with_a_time_limit_does_not_begin_again_near_its_end(
+    verdict, step, is_timed, is_rescued, tmp_path
+):
+    fabric = SimpleNamespace(broadcast=lambda value: value)
+    trainer = SimpleNamespace(settings=resolve(COLLAPSING), fabric=fabric, global_step=step, total=100)
+    assert recovery.can_rescue(trainer, RunFolder(tmp_path), found(verdict), is_timed) == is_rescued
 
 
 def test_a_collapsing_run_is_rescued_and_resumes_to_the_same_bits_under_its_first_settings(

@@ -13,12 +13,16 @@ from stopgrad.adaptation.plan import without_detail
 from stopgrad.adaptation.sources import find_sources
 from stopgrad.config.adapt import AdaptSettings, validate_adapt
 from stopgrad.data.invariances import named_in, symmetries_in
+from stopgrad.data.settings import NONE
 from stopgrad.data.sources import DataSettings
 from stopgrad.errors import UsageError
 from stopgrad.networks.adapted import Source, is_cheap
+from stopgrad.runs.images import without_columns
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.runs.processes import make_fabric
 from stopgrad.stored.run import Run, RunFolder
+
+_COLUMNS = ("image", "label", "group_column")
 
 
 def given_to(loaded: LoadedRun) -> frozenset[str]:
@@ -81,6 +85,8 @@ def adapt_without(
 
     settings, device = settings_to_repeat(loaded), loaded.embedder.device.type
     kept = guesses_of(loaded).difference(dropped)
+    if any(getattr(data, name) not in (None, getattr(settings.data, name)) for name in _COLUMNS):
+        data = without_columns(data).but(labels=NONE)  # they may be of a table that came later
     # borders that are not dropped are guessed again, and so remain guesses
     borders = dict.fromkeys(BORDERS - given_to(loaded), NO_BORDER if BORDERS.intersection(dropped) else None)
     if DETAIL in dropped:

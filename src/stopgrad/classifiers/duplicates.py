@@ -16,15 +16,13 @@ from torch import Tensor
 from torch.nn.functional import adaptive_avg_pool2d, normalize
 
 from stopgrad._utils.progress import phase
-from stopgrad.classifiers._changes import differ_in_one_place
 from stopgrad.classifiers.labels import Ints
 from stopgrad.classifiers.neighbours import near_pairs
-from stopgrad.evaluation.copies import NEAR, aligned, detail, edge_correlation, likeness
+from stopgrad.evaluation.copies import DETAILED, NEAR, aligned, detail, edge_correlation, likeness
+from stopgrad.evaluation.local_changes import differ_in_one_place
 
 CANDIDATES = 4
 """Images that each one is compared with: so many by its vector, and as many by its coarse pixels."""
-DETAILED = 60
-"""Number of edges from which a correlation above `NEAR` is no chance. All single dots look alike."""
 RATIO, NOISE, RIVAL = 0.45, 0.02, 2
 """Other pairs are copies if their distance, plus `NOISE`, is below this share of the distance to the third
 nearest image. So the threshold follows how alike the images of a folder are."""

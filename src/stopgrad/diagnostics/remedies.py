@@ -88,9 +88,9 @@ FASTER = Fix(
     f"{TIAN}, Figure 6; {CHEN}, section 4.2",
 )
 LESS_DECAY = Fix(
-    "lower the weight decay to 4e-4, or to 0.05 with AdamW or Muon",
+    "lower the weight decay to 4e-4, or to 0.05 with AdamW or Muon, and let a linear predictor learn faster",
     "in the linear model, more features then survive",
-    f"{TIAN}, section 3; general practice",
+    f"{TIAN}, section 3 and Figure 6; general practice",
 )
 SOME_DECAY = Fix(
     "use a weight decay of 1e-4 to 1e-3, or of 0.05 with AdamW or Muon",
@@ -507,7 +507,11 @@ def _usual_decay(settings: Settings) -> float:
 
 def _less_decay(settings: Settings) -> dict[str, Any]:
     decay, usual = _part(settings, "optimizer").get("weight_decay", 0.0), _usual_decay(settings)
-    return {"optimizer": {"weight_decay": usual}} if decay > 10 * usual else {}
+    if decay <= 10 * usual:
+        return {}
+    # at the encoder's rate, a linear predictor no longer collapses, but hardly lets the encoder learn
+    faster = _faster(settings) if _kind(settings, "predictor") == "linear" else {}
+    return {"optimizer": {"weight_decay": usual, **faster.get("optimizer", {})}}
 
 
 def _some_decay(settings: Settings) -> dict[str, Any]:

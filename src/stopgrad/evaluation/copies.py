@@ -1,61 +1,24 @@
-"""Find the test images that are copies of training images. They make an accuracy look better than it is.
-
-Vectors only suggest which training image to look at. The pixels of the two images decide.
-"""
+"""Align two pictures, and measure how nearly they are the same."""
 
 import math
-from typing import NamedTuple
 
 import torch
 from torch import Tensor
 from torch.nn.functional import interpolate, max_pool2d, normalize
 
-from stopgrad.data.parts import Part, SamplePart
-from stopgrad.evaluation.passes import read
-
 SIDE, MARGIN = 32, 2
 """Images are compared at this size in pixels, without a margin, by which they may be moved or cropped."""
 NEAR = 0.96
 """Correlation of their edges above which two images are near copies (docs/measurements/folders.md)."""
+DETAILED = 60
+"""Number of edges from which a correlation above `NEAR` is no chance. All single dots look alike."""
 BLACK, WITHIN = 2, 0.7
 """Grey level below which a pixel may be a border, and the correlation that the edges away from it need."""
 FLAT = 2e-4
 """Difference of neighbouring pixels, in standard deviations of their image, below which there is no edge."""
-_PAIRS, _PAIRS_ON_GPU, _AT_ONCE, _STEPS = 32, 512, 4096, 4
+_STEPS = 4
 Images = list[Tensor] | Tensor
 """Images (C, H, W) of any sizes, or (N, C, H, W)."""
-
-
-class Copies(NamedTuple):
-    """Which test images, bool (M,), have the same pixels as a training image, and which nearly the same."""
-
-    exact: Tensor
-    near: Tensor
-
-
-def find_copies(
-    test: Part, train: Part, queries: Tensor, bank: Tensor, device: torch.device | str = "cpu"
-) -> Copies:
-    """Compare each test image with its nearest training image, by their vectors (M, D) and (N, D).
-
-    The closest pairs come first. If files have to be decoded, the search ends at a batch without a copy.
-    An NVIDIA GPU as ``device`` compares images in memory.
-    """
-    device = device if torch.device(device).type == "cuda" else "cpu"
-    closeness, nearest = _nearest(queries, bank, device)
-    exact, near = torch.zeros(2, len(queries), dtype=torch.bool)
-    pairs = _PAIRS if device == "cpu" or test.images is None else _PAIRS_ON_GPU
-    for rows in closeness.argsort(descending=True, stable=True).split(pairs):
-        first, second = (
-            read(part, own, 2 * SIDE) if part.images is None else part.images[own]
-            for part, own in ((test, rows), (train, nearest[rows]))
-        )
-        same = torch.tensor([torch.equal(*pair) for pair in zip(first, second, strict=True)])
-        alike = ~same & (not isinstance(test, SamplePart) and likeness(first, second, device).cpu() > NEAR)
-        exact[rows], near[rows] = same, alike
-        if test.images is None and not (same | alike).any():
-            break
-    return Copies(exact, near)
 
 
 def likeness(first: Images, second: Images, device: torch.device | str = "cpu") -> Tensor:
@@ -190,20 +153,3 @@ def _edges(x: Tensor) -> Tensor:
 
 def _steps(x: Tensor) -> Tensor:
     return torch.cat([x.diff(dim=1).flatten(1), x.diff(dim=2).flatten(1)], dim=1).nan_to_num()
-
-
-def _standard(vectors: Tensor) -> Tensor:
-    return normalize((vectors - vectors.mean(1, keepdim=True)).float())
-
-
-def _nearest(queries: Tensor, bank: Tensor, device: torch.device | str = "cpu") -> tuple[Tensor, Tensor]:
-    """Return the correlation (M,) of each query with its nearest row of the bank, and that row."""
-    cosines, rows = [], []
-    for some in queries.split(_AT_ONCE):
-        asked = _standard(some.to(device))
-        found = [(asked @ _standard(part.to(device)).T).max(1) for part in bank.split(_AT_ONCE)]
-        values, places = (torch.stack(column) for column in zip(*found, strict=True))
-        best, part = values.max(0)
-        cosines.append(best)
-        rows.append(part * _AT_ONCE + places.gather(0, part[None])[0])
-    return torch.cat(cosines).cpu(), torch.cat(rows).cpu()

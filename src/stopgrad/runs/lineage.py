@@ -76,15 +76,20 @@ def next_run(run: Path, kind: str) -> Path:
 
 def newest(run: Path) -> Path:
     """Return the last finished run that replaces a run, or else that run itself."""
+    return next(iter(successors(run)), run)
+
+
+def successors(run: Path) -> list[Path]:
+    """Return the finished runs that replace a run, the last one first."""
     if not RunFolder(run).summary.is_file():
-        return run
+        return []
     own = run_id(run)
     later = [
         (len(lineage.replaces), len(other.name), other)
         for other, lineage in _derived_runs(_folder_around(run))
         if own in lineage.replaces and RunFolder(other).summary.is_file()
     ]
-    return max(later)[-1] if later else run
+    return [other for *_, other in sorted(later, reverse=True)]
 
 
 def tell_newest(run: Path) -> None:

@@ -247,7 +247,7 @@ def _run(
             log.warning("preflight: %s", warning)
         warnings = []
         loss, diverged_at, failure = train_to_end(trainer)
-        if failure is None or not can_rescue(session, folder, failure):
+        if failure is None or not can_rescue(trainer, folder, failure, limit is not None):
             compiled = None if trainer.step.compiled is None else trainer.step.compiled.mode
             return finish(
                 session, folder, loss=loss, diverged_at=diverged_at, compiled=compiled, comparison=comparison

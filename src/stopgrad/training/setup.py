@@ -113,7 +113,7 @@ def build_trainer(
         *([StopWhenFlat()] if settings.stop_when_flat else []),
         *([] if limit is None else [KeepTime(limit, None if may_grow else trainer.total)]),
         SolveLastLayer(session),
-        *([] if folder is None else [Judge(session, folder)]),
+        *([] if folder is None else [Judge(folder, is_timed=limit is not None)]),
     ]
     if folder is not None:
         sample = ViewSample.of(

@@ -32,7 +32,7 @@ from stopgrad.data.settings import NONE, DataSettings
 from stopgrad.data.skipped import Skipped
 from stopgrad.data.sources.in_memory import PYTHON, find_in_memory
 from stopgrad.data.splits import legacy_rules
-from stopgrad.data.splits.holdout import divide, partition_of
+from stopgrad.data.splits.holdout import check_test_part, divide, partition_of
 from stopgrad.data.splits.partition import PARTS, Partition
 from stopgrad.data.splits.patients import with_patients
 from stopgrad.data.splits.scenes import BY_BLOCKS, with_scenes
@@ -322,6 +322,7 @@ def _trainable(found: Found, settings: DataSettings) -> Partition:
     is_new = settings.opened.splits is None and settings.options.tools
     if is_new:
         found.ask(["layout", *found.contents.measured])
+        check_test_part(found)
     if is_new and settings.labels not in (None, NONE) and settings.label_kind != "classes":
         check_repeats([found.names[at] for at in found.label[found.label >= 0]], len(found.store))
     partition = _divide(found, settings)

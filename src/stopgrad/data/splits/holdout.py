@@ -222,6 +222,24 @@ def _drop_unknown(found: Found, split: Split) -> Iterable[str]:
             yield f"{name} is not labelled like train, so some training images replace it"
 
 
+def check_test_part(found: Found) -> None:
+    """Raise `UsageError` if most of a given test part would be left out for its patients or subfolders.
+
+    Each split may as well number its own clips or patients from 1.
+    """
+    if not found.groups_are_guessed or len(_labels(found, found.rows["train"])) < 2:
+        return
+    test, unit = found.rows["test"], found.units
+    shared = test[np.isin(unit[test], unit[found.rows["train"]])]
+    if 2 * len(shared) > len(test):
+        raise UsageError(
+            f"{found.store.place}: train has the patient or subfolder of {len(shared):,} of {len(test):,} "
+            f"test images, such as {found.store.name(int(shared[0]))}; if only the names are the same, add "
+            "--set data.group=none; otherwise put each into one split, or have new splits drawn, as by "
+            "--set data.layout=any/class"
+        )
+
+
 def _drop_shared(found: Found, split: Split) -> Iterable[str]:
     """Mark the held-out images of groups that another split has as unused, and yield notes about them."""
     unit = found.units

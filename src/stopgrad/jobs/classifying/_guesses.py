@@ -19,7 +19,7 @@ from stopgrad.jobs.images import EmbeddedImages
 from stopgrad.jobs.inputs import Inputs, data_settings
 from stopgrad.labels.known import KnownLabels
 from stopgrad.networks.hub import is_at_hand
-from stopgrad.runs.lineage import newest, next_run, record_successor
+from stopgrad.runs.lineage import next_run, successors
 from stopgrad.stored.run import Run, RunFolder
 
 CONFUSED = 0.2
@@ -50,7 +50,8 @@ def flag_cut_off(embedded: EmbeddedImages, predictions: Predictions) -> None:
 def without_wrong_guesses(result: Classification, inputs: Inputs) -> Path | None:
     """Test the run's guesses if classes are often confused. If one is wrong, return a new run without it.
 
-    A trained encoder cannot be made again by itself, so the result gets a note that names the command.
+    Raises:
+        UsageError: if the encoder cannot be made again, as a trained one cannot. It names the command.
     """
     source, wrong = result.embedded.source, frozenset[str]()
     if result.known is None or not source.own or not result.predictions.model.classes:
@@ -61,12 +62,18 @@ def without_wrong_guesses(result: Classification, inputs: Inputs) -> Path | None
         return None
     loaded, old = source.loaded, source.loaded.folder.path
     if not isinstance(loaded.settings, AdaptSettings):
-        result.notes.append(
-            f"the encoder ignores {named(wrong)}, but they tell your classes apart; for an encoder that sees "
-            f"them, run: stopgrad finetune {quote(str(source.run))} --out NEW_RUN"
+        small = loaded.folder.small_run  # it was trained without the guess, and has lost on other classes
+        command = (
+            f"stopgrad classify {quote(str(small))}"
+            if small.is_dir()
+            else f"stopgrad finetune {quote(str(source.run))} --out NEW_RUN"
         )
-        return None
+        raise UsageError(
+            f"{source.run} ignores {named(wrong)}, but they tell your classes apart; for an encoder that "
+            f"sees them, run: {command}"
+        )
     from stopgrad.adaptation import refit  # most calls need not wait for these
+    from stopgrad.jobs.labelling._improvement import replace_run
     from stopgrad.jobs.new_runs import write_report
 
     new, inputs = next_run(old, "refit"), inputs.with_labels_apart()
@@ -77,19 +84,15 @@ def without_wrong_guesses(result: Classification, inputs: Inputs) -> Path | None
             f"{source.run} ignores {named(wrong)}, but they tell your classes apart, and it cannot be made "
             f"again: {first_line(error)}"
         ) from error
-    record_successor(old, new)
+    replace_run(old, new)
     write_report(RunFolder(new))
     return new
 
 
 def corrected(run: Path) -> Path:
     """Return the run that has replaced one whose guess was wrong, or else that run."""
-    newer = newest(run)
-    return (
-        newer
-        if newer != run and Run(newer).summary.get("adapted", {}).get("refit", {}).get("dropped")
-        else run
-    )
+    refitted = (one for one in successors(run) if Run(one).summary.get("adapted", {}).get("refit"))
+    return next((one for one in refitted if Run(one).summary["adapted"]["refit"].get("dropped")), run)
 
 
 def _wrong_details(result: Classification, known: KnownLabels) -> frozenset[str]:

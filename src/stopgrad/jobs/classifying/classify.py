@@ -17,6 +17,7 @@ from stopgrad.jobs.classifying._outputs import OutputFiles
 from stopgrad.jobs.classifying.classified import Classified
 from stopgrad.jobs.classifying.shares import Sums, add_shares
 from stopgrad.jobs.inputs import Data, Inputs, data_changes, job
+from stopgrad.stored.links import real
 
 
 @job()
@@ -35,7 +36,7 @@ def classify(
 
     The classifier is saved in the run, and is applied to later folders that have no labels. It is fitted
     again first if the run's tables of labels have changed. If the labels show that an adapted encoder
-    ignores what tells the classes apart, a new run replaces it.
+    ignores what tells the classes apart, a new run replaces it. A trained one is refused.
 
     Args:
         run: a run folder.
@@ -93,7 +94,10 @@ def classify(
             inputs = Inputs.open(run, changes, labels, device, model=model, exact=exact, lazily=True)
             return inputs.with_wishes(surroundings, measurements, exports=onnx is not None)
 
-        inputs = opened(corrected(given) if may_change else given)
+        if not may_change and real(Path(str(classifier))) == real(given):  # it stands for the run's labels
+            inputs = opened(classifier := corrected(given))
+        else:
+            inputs = opened(corrected(given) if may_change else given)
         if align:
             classifier = _to_align(inputs, classifier)
         local_input(classifier)

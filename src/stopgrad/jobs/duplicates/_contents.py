@@ -13,7 +13,6 @@ from numpy.typing import NDArray
 from torch import Tensor
 from torch.nn.functional import interpolate
 
-from stopgrad.classifiers._changes import SIDES
 from stopgrad.classifiers.labels import Ints
 from stopgrad.data.decoding.decode import (
     UnreadableImage,
@@ -26,6 +25,7 @@ from stopgrad.data.sources import Part
 from stopgrad.data.workers.parallel import in_parallel
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.copies import SIDE, small_greys
+from stopgrad.evaluation.local_changes import SIDES
 
 ENOUGH = 512
 """Side in pixels to which a much larger image is reduced first."""

@@ -24,6 +24,7 @@ from stopgrad.data.splits.splits_file import Kept
 from stopgrad.errors import UsageError
 from stopgrad.jobs.inputs import Data, changes_of, data_changes
 from stopgrad.jobs.new_runs import each_run_name
+from stopgrad.networks.patches import PATCHES
 from stopgrad.runs.lineage import newest
 from stopgrad.runs.time_limit import seconds_of
 from stopgrad.runs.whereabouts import images_of, keep_images, keep_places, other_place
@@ -169,6 +170,8 @@ class NewRun:
             images = images_of(folder, DataSettings(name=data_then["name"]))
         except (OSError, ValueError, KeyError, TypeError):
             return False
+        if weights == [PATCHES] and not weights_then and not folder.config.exists():
+            weights_then = weights  # the download has failed, and labels may have been given meanwhile
         if images is None or len(weights) != len(weights_then):
             return False
         if not all(map(self._are_the_same_weights, weights_then, weights)):

@@ -13,7 +13,8 @@ from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from stopgrad._utils.files import write_text
+from stopgrad._utils.files import whole_file
+from stopgrad._utils.text_files import encode
 from stopgrad.data.files.storage import Place, Stamp, exists, is_folder, resolved, stamp_of
 from stopgrad.data.finding.set_aside import paths_aside
 from stopgrad.data.labels.interpreter import LabelTable, same
@@ -263,14 +264,14 @@ class Table:
         if writes and (sheet is None or sheet.separator is None):
             raise UsageError(f"Not saved: {self.place}: needs one column 'id' and one column 'label'")
         if sheet is not None and is_missing:  # later commands find the store by its table
-            self._write(csv_text([sheet.cells[sheet.top]]))
+            self._write(csv_text([sheet.cells[sheet.top]]).encode(errors="backslashreplace"))
         if writes and not said.merged.is_marked and not store.now(UNMARKED):
             store.add({UNMARKED: {"": count}})  # until it is written, each table is a copy of this one
         store.commit()
         if sheet is not None and writes:
             sheet.mark(store.mark)
             try:
-                self._write(csv_text(sheet.cells, str(sheet.separator)))
+                self._write(encode(csv_text(sheet.cells, str(sheet.separator)), sheet.encoding))
             except OSError as error:
                 hint = "; is it open in a spreadsheet?" if isinstance(error, PermissionError) else ""
                 self.failure = f"{self.place}: {error.strerror or first_line(error)}{hint}"
@@ -291,7 +292,7 @@ class Table:
             said = replace(said, beside=self._beside(said.history))
         self._last = stamp, said
 
-    def _write(self, text: str) -> None:
+    def _write(self, content: bytes) -> None:
         def check() -> None:
             if self._file_bytes() != self._bytes:  # an editor takes no lock
                 raise OSError("another program has just saved it")
@@ -300,9 +301,10 @@ class Table:
         if not self._has_written:  # a kill may have left one, and nobody else writes now
             for left in file.parent.glob(f".{glob.escape(file.name)}.[0-9]*.tmp{file.suffix}"):
                 left.unlink(missing_ok=True)
-        write_text(file, text, check)
+        with whole_file(file, check) as temporary:
+            temporary.write_bytes(content)
         self._has_written = True
-        self._bytes, self._was_filled = text.encode(errors="backslashreplace"), True
+        self._bytes, self._was_filled = content, True
 
     def _await_editor(self) -> None:
         end = time.monotonic() + REFILL

@@ -2,6 +2,7 @@
 
 import logging
 import shutil
+from collections.abc import Mapping
 
 from stopgrad._utils.files import whole_file
 from stopgrad.config.schema import apply_changes
@@ -29,19 +30,28 @@ class Collapsed(RuntimeError):
         self.diagnosis = diagnosis
 
 
-def can_rescue(session: Session, folder: RunFolder, found: Diagnosis) -> bool:
-    """Whether the run is to be rescued from this failure. All processes must call it together."""
-    if session.settings.on_collapse != "rescue":
+def can_rescue(trainer: Trainer, folder: RunFolder, found: Diagnosis, is_timed: bool) -> bool:
+    """Whether the run is to be rescued from this failure. All processes must call it together.
+
+    In the second half of a run with a time limit, a new start would be too short to learn.
+    """
+    if trainer.settings.on_collapse != "rescue" or (fix := first_fix(found, trainer.settings)) is None:
         return False
-    done: int = session.fabric.broadcast(len(read_rescues(folder)[0]))
-    return done < MOST and first_fix(found, session.settings) is not None
+    if is_timed and 2 * trainer.global_step > trainer.total and not _goes_on(found, fix[1]):
+        return False
+    done: int = trainer.fabric.broadcast(len(read_rescues(folder)[0]))
+    return done < MOST
+
+
+def _goes_on(found: Diagnosis, changes: Mapping[str, object]) -> bool:
+    return found.verdict in ("diverged", "nan-ahead") and changes.keys() <= {"optimizer", "precision"}
 
 
 class Judge(Callback):
     """Judges the readings after each saved epoch, and does what `RunSettings.on_collapse` asks for."""
 
-    def __init__(self, session: Session, folder: RunFolder) -> None:
-        self._session, self._folder = session, folder
+    def __init__(self, folder: RunFolder, is_timed: bool) -> None:
+        self._folder, self._is_timed = folder, is_timed
 
     def on_train_start(self, trainer: Trainer) -> None:
         if trainer.settings.on_collapse == "rescue":
@@ -60,7 +70,7 @@ class Judge(Callback):
                     shutil.copyfile(self._folder.checkpoint, copy)
             return
         if (policy == "stop" and found.verdict in COLLAPSES) or can_rescue(
-            self._session, self._folder, found
+            trainer, self._folder, found, self._is_timed
         ):
             raise Collapsed(found, trainer.global_step)
         log.warning("%s", found.advice())
@@ -82,8 +92,7 @@ def rescued(
     """
     fix = first_fix(found, session.settings)
     assert fix is not None
-    goes_on = found.verdict in ("diverged", "nan-ahead") and fix[1].keys() <= {"optimizer", "precision"}
-    checkpoint = _last_healthy(folder, found) if goes_on else None
+    checkpoint = _last_healthy(folder, found) if _goes_on(found, fix[1]) else None
     failed, settings = session.settings, apply_changes(session.settings, fix[1])
     session = Session.open(settings, session.fabric, session.start, session.seen_labels, session.module)
     if checkpoint is not None:

@@ -43,6 +43,7 @@ class Sheet:
     top: int = 0
     separator: str | None = ","
     question: str = FIRST
+    encoding: str = field(default="utf-8", compare=False)
     _rows: dict[int, dict[str, str]] | None = field(default=None, compare=False, repr=False)
 
     @classmethod
@@ -55,7 +56,7 @@ class Sheet:
         try:
             if (sheets := read_sheets(place)) is not None:
                 return next(filter(None, map(cls.of_rows, sheets.values())), None)
-            text = read_text(place)[0]
+            text, encoding = read_text(place)
             if text.startswith(CLASSES) or re.match(r"\s*\[\s*\{", text):
                 return None
             if is_json(text):
@@ -69,7 +70,7 @@ class Sheet:
             return None  # the reader of other forms says what is wrong
         if top is None or separator == " ":  # between spaces, an empty cell would be lost
             return None
-        return cls([cells for _, cells in lines_of(text, separator)], top, separator)
+        return cls([cells for _, cells in lines_of(text, separator)], top, separator, encoding=encoding)
 
     @classmethod
     def of_rows(cls, rows: Iterable[Row]) -> "Sheet | None":
