@@ -20,7 +20,7 @@ from typer.testing import CliRunner
 from benchmarks import harness
 from stopgrad.cli import app
 from stopgrad.diagnostics.remedies import as_flags
-from stopgrad.report.answer import next_steps
+from stopgrad.report.steps import next_steps
 from stopgrad.stored.run import Run
 
 BROKEN = {

@@ -17,7 +17,7 @@ from stopgrad._utils.files import write_text
 from stopgrad._utils.shell import escape_unprintable
 from stopgrad.errors import UsageError
 from stopgrad.lab.ledger.scale import named
-from stopgrad.lab.ledger.schema import Result, Trial
+from stopgrad.lab.ledger.spec import Result, Trial
 from stopgrad.lab.ledger.store import DEFAULT, THREADS, TrialStore
 from stopgrad.lab.ledger.trials import run_trial
 from stopgrad.lab.page.__main__ import read

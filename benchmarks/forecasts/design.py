@@ -38,7 +38,7 @@ from stopgrad.diagnostics import effective_rank, embedding_std, judge
 from stopgrad.diagnostics.theory_record import Tally
 from stopgrad.diagnostics.verdict import RANK_COLLAPSED
 from stopgrad.lab.ledger.scale import FOLDER, SPLIT_RULES
-from stopgrad.lab.ledger.schema import Result, Trial
+from stopgrad.lab.ledger.spec import Result, Trial
 from stopgrad.lab.ledger.trials import rounded
 from stopgrad.postmortem.counterpart import Counterpart, counterpart
 

@@ -18,7 +18,7 @@ from benchmarks.forecasts.features.training import FeatureTraining
 from benchmarks.forecasts.prediction import IMAGES, TOLERANCE
 from stopgrad.config.parse import merge
 from stopgrad.diagnostics.verdict import RANK_COLLAPSED
-from stopgrad.lab.ledger.schema import Result, Trial
+from stopgrad.lab.ledger.spec import Result, Trial
 from stopgrad.lab.ledger.trials import rounded
 from stopgrad.theory.predict import NoClosedForm, predict_rank
 from stopgrad.theory.predict.data import joint_modes

@@ -12,7 +12,7 @@ from benchmarks.forecasts.prediction import trials
 from stopgrad.config.schema import RunSettings, validate
 from stopgrad.lab.ledger.control import is_still
 from stopgrad.lab.ledger.rows import Row
-from stopgrad.lab.ledger.schema import Result, canonical
+from stopgrad.lab.ledger.spec import Result, canonical
 from stopgrad.lab.ledger.store import Record, TrialStore
 from stopgrad.methods.method import Method
 from stopgrad.methods.target import Same

@@ -61,7 +61,8 @@ from stopgrad.diagnostics.verdict import rank_threshold
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.measures import materialise
 from stopgrad.lab.ledger.control import is_still
-from stopgrad.lab.ledger.schema import Experiment, Result, Trial
+from stopgrad.lab.ledger.schema import Experiment
+from stopgrad.lab.ledger.spec import Result, Trial
 from stopgrad.lab.ledger.trials import rounded
 from stopgrad.methods.method import Method, SiameseLearner
 from stopgrad.methods.predictors import Linear, Spectral

@@ -14,7 +14,7 @@ from benchmarks.forecasts.pairs import PredictedRun, collect, grouped
 from stopgrad.diagnostics.theory_record import FAMILIES, FILE, HEAD, Outcome, Tally, TheoryRecord, family_of
 from stopgrad.errors import UsageError
 from stopgrad.lab.ledger.rows import Row
-from stopgrad.lab.ledger.schema import Result, Trial
+from stopgrad.lab.ledger.spec import Result, Trial
 from stopgrad.lab.ledger.store import TrialStore
 from stopgrad.lab.page import markdown, tables
 

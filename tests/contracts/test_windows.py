@@ -24,7 +24,7 @@ from stopgrad.diagnostics.remedies import as_flags
 from stopgrad.errors import UsageError
 from stopgrad.explorer.app import create_app
 from stopgrad.jobs import new_runs
-from stopgrad.report import answer
+from stopgrad.report import steps
 from stopgrad.runs.folder import run_logger
 from stopgrad.server.notebooks import find_notebook
 from stopgrad.stored.run import Run, RunFolder
@@ -91,7 +91,7 @@ def test_the_commands_of_a_report_have_one_kind_of_slash(tmp_path, monkeypatch):
     monkeypatch.setattr(shell, "WINDOWS", True)
     monkeypatch.setattr(shell, "current", lambda: "cmd")
     files.write_text(tmp_path / "config.yaml", "method: byol")
-    commands = [step.command for step in answer._using(Run(tmp_path), r"runs\first")]
+    commands = [step.command for step in steps._using(Run(tmp_path), r"runs\first")]
     assert commands[0] == r"stopgrad embed runs\first --out runs\first\vectors.npz"
     assert shell.quote_path("runs/my first", "config.yaml") == r'"runs\my first\config.yaml"'
 

@@ -8,8 +8,9 @@ from hypothesis import strategies as st
 
 from stopgrad.diagnostics import Reading, examine
 from stopgrad.diagnostics.diagnosis import COLLAPSES, VERDICTS
+from stopgrad.diagnostics.fixes import FIXES
 from stopgrad.diagnostics.monitor import unjudged
-from stopgrad.diagnostics.remedies import FAR_TOO_FAST, FIXES, fixes_for
+from stopgrad.diagnostics.remedies import FAR_TOO_FAST, fixes_for
 from stopgrad.diagnostics.rules import HUGE, RISEN, RULES, SETTLED_AFTER, Readings
 from stopgrad.diagnostics.verdict import fingerprint
 

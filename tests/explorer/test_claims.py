@@ -10,7 +10,7 @@ from stopgrad.explorer.app import create_app
 from stopgrad.explorer.views import VIEWS
 from stopgrad.lab.ledger import packs
 from stopgrad.lab.ledger.rows import read_row
-from stopgrad.lab.ledger.schema import name_of
+from stopgrad.lab.ledger.spec import name_of
 from stopgrad.lab.ledger.store import TrialStore
 from stopgrad.lab.page import html, shipped
 from stopgrad.lab.papers import EXPERIMENTS

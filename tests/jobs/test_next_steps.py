@@ -23,7 +23,8 @@ from stopgrad.cli import app
 from stopgrad.explorer.claims import Claims
 from stopgrad.explorer.pictures import copies
 from stopgrad.lab import demo
-from stopgrad.report import answer, sections
+from stopgrad.report import sections
+from stopgrad.report import steps as advice
 from stopgrad.stored.run import Run
 
 from .conftest import adapt, kind, paint, png, write_rows
@@ -188,13 +189,13 @@ def theory(user):
 
 @pytest.mark.ci
 def test_every_printed_command_runs(user, monkeypatch, dying_at):
-    made, step = {}, answer.Step
+    made, step = {}, advice.Step
 
     def noting(why, command=""):
         made.setdefault(sys._getframe(1).f_lineno, set()).add(command)
         return step(why, command)
 
-    monkeypatch.setattr(answer, "Step", noting)
+    monkeypatch.setattr(advice, "Step", noting)
     trainings(user)
     adapting(user, monkeypatch, dying_at)
     first_steps(user)
@@ -213,7 +214,7 @@ def test_every_printed_command_runs(user, monkeypatch, dying_at):
     missed = [(file, text) for file, text in whole if not was_typed(text)]
     assert not missed, f"no test types these commands: {missed}"
     # these join their commands from several strings
-    nodes = ast.walk(ast.parse(Path(answer.__file__).read_text(encoding="utf-8")))
+    nodes = ast.walk(ast.parse(Path(advice.__file__).read_text(encoding="utf-8")))
     steps = [node for node in nodes if isinstance(node, ast.Call) and ast.unparse(node.func) == "Step"]
     untyped = [
         node for node in steps if len(node.args) == 2 and not made.get(node.lineno, set()) & {*user.typed}

@@ -12,7 +12,8 @@ import pytest
 
 from stopgrad.lab.ledger import executors
 from stopgrad.lab.ledger.rules import Always
-from stopgrad.lab.ledger.schema import Arm, Experiment, Result, Trial
+from stopgrad.lab.ledger.schema import Arm, Experiment
+from stopgrad.lab.ledger.spec import Result, Trial
 from stopgrad.lab.ledger.store import TrialStore
 from stopgrad.lab.ledger.trials import run_trial
 from stopgrad.lab.papers.tian2021.integral import integral

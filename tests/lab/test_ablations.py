@@ -10,8 +10,8 @@ import stopgrad as sg
 from stopgrad.config.parse import leaves
 from stopgrad.config.resolve import resolve
 from stopgrad.lab.ledger import executors
-from stopgrad.lab.ledger.schema import Result
 from stopgrad.lab.ledger.scores import Scoring
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.lab.ledger.store import TrialStore
 from stopgrad.lab.sweeps.ablations import ABLATIONS
 from stopgrad.lab.sweeps.grid import Grid

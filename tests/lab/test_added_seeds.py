@@ -16,7 +16,8 @@ from stopgrad.lab.ledger.rules import (
     Greater,
 )
 from stopgrad.lab.ledger.scale import SCALES, named
-from stopgrad.lab.ledger.schema import AddedSeeds, Arm, Result, Trained
+from stopgrad.lab.ledger.schema import AddedSeeds, Arm, Trained
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.lab.page import html, markdown
 from stopgrad.lab.papers.tuning import CHOSEN_ON
 

@@ -15,7 +15,7 @@ from stopgrad.data.augment import ColorJitter, Grayscale, RandomResizedCrop
 from stopgrad.lab.ledger import comparison
 from stopgrad.lab.ledger.comparison import FIRST_RECIPE, METHODS, RECIPE, REFERENCES, RIVALS, Comparison
 from stopgrad.lab.ledger.scale import SCALES
-from stopgrad.lab.ledger.schema import ONLY_SPEED, Result
+from stopgrad.lab.ledger.spec import ONLY_SPEED, Result
 from stopgrad.lab.ledger.training import Training
 from stopgrad.lab.page import comparison as shown
 from stopgrad.lab.sweeps import tables

@@ -12,7 +12,7 @@ import pytest
 from stopgrad.lab.ledger.control import control, untrained
 from stopgrad.lab.ledger.executors import Processes, Ray, Worker
 from stopgrad.lab.ledger.runner import Job, usual_at_once
-from stopgrad.lab.ledger.schema import Trial
+from stopgrad.lab.ledger.spec import Trial
 from stopgrad.training.side_by_side import TwoThreads
 
 

@@ -11,7 +11,7 @@ from benchmarks.forecasts.features.cache import Features, Labelled
 from benchmarks.forecasts.stacked import train_together
 from stopgrad.config.parse import merge
 from stopgrad.diagnostics.theory_record import Tally
-from stopgrad.lab.ledger.schema import Result
+from stopgrad.lab.ledger.spec import Result
 
 
 @pytest.fixture(autouse=True)

@@ -17,7 +17,7 @@ from threadpoolctl import threadpool_limits
 from stopgrad.config.resolve import resolve
 from stopgrad.lab.ledger import runner
 from stopgrad.lab.ledger.scale import SCALES, listing
-from stopgrad.lab.ledger.schema import Result, Trial
+from stopgrad.lab.ledger.spec import Result, Trial
 from stopgrad.lab.ledger.store import DEFAULT, TrialStore
 from stopgrad.lab.ledger.trials import as_begun
 from stopgrad.lab.papers import EXPERIMENTS

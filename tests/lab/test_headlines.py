@@ -10,7 +10,7 @@ from stopgrad.lab.ledger import control
 from stopgrad.lab.ledger.rows import read_row
 from stopgrad.lab.ledger.rules import CONDITIONAL, FAILS, HOLDS, UNDECIDED, Greater, Indistinguishable, Tuned
 from stopgrad.lab.ledger.scale import SCALES, named
-from stopgrad.lab.ledger.schema import Result
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.lab.ledger.store import DEFAULT, TrialStore
 from stopgrad.lab.page import markdown, tables
 from stopgrad.lab.page.__main__ import _at

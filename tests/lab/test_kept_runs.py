@@ -16,7 +16,8 @@ from stopgrad.config.parse import merge
 from stopgrad.errors import UsageError
 from stopgrad.lab.ledger.rules import Always
 from stopgrad.lab.ledger.scale import SCALES
-from stopgrad.lab.ledger.schema import DIGITS, Arm, Result, Trained, Trial
+from stopgrad.lab.ledger.schema import DIGITS, Arm, Trained
+from stopgrad.lab.ledger.spec import Result, Trial
 from stopgrad.lab.ledger.store import SPEC, TrialStore
 from stopgrad.lab.ledger.trials import run_trial
 from stopgrad.lab.papers import EXPERIMENTS

@@ -4,8 +4,9 @@ import json
 from pathlib import Path
 
 from benchmarks.forecasts import prediction
-from stopgrad.lab.ledger import runner, schema
+from stopgrad.lab.ledger import runner
 from stopgrad.lab.ledger.rows import read_row
+from stopgrad.lab.ledger.spec import REVISIONS, Trial, name_of
 from stopgrad.lab.ledger.store import TrialStore
 from stopgrad.lab.papers import EXPERIMENTS
 from stopgrad.migrations.trials import MOVED, upgraded
@@ -46,17 +47,17 @@ def test_a_prediction_of_the_first_release_says_whether_the_rate_was_too_large()
 
 
 def test_moved_functions_exist():
-    used = {schema.name_of(claim.function) for claim in EXPERIMENTS.values() if claim.function}
-    assert set(MOVED.values()) - used == {schema.name_of(prediction.predicted)}
+    used = {name_of(claim.function) for claim in EXPERIMENTS.values() if claim.function}
+    assert set(MOVED.values()) - used == {name_of(prediction.predicted)}
     assert FIRST.get(prediction.trials(EXPERIMENTS["zhang2022-tbl2"], 1)["naive"][1])
 
 
 def test_a_revision_renews_only_the_trials_that_use_it(monkeypatch, experiment):
     def identities():
-        trainings = [schema.Trial("training", {"method": name}) for name in ("byol", "simsiam")]
+        trainings = [Trial("training", {"method": name}) for name in ("byol", "simsiam")]
         return [trial.identity for trial in (*trainings, experiment().trials()["free"][None])]
 
     for name, renewed in (("target.ema", 0), ("tian2021.integral.integral", 2)):
         before = identities()
-        monkeypatch.setitem(schema.REVISIONS, name, 99)
+        monkeypatch.setitem(REVISIONS, name, 99)
         assert [place for place, now in enumerate(identities()) if now != before[place]] == [renewed]

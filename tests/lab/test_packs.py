@@ -8,7 +8,7 @@ import pytest
 
 from stopgrad.errors import UsageError
 from stopgrad.lab.ledger import packs
-from stopgrad.lab.ledger.schema import Result, Trial
+from stopgrad.lab.ledger.spec import Result, Trial
 from stopgrad.lab.ledger.store import TrialStore
 from stopgrad.lab.papers.tian2021.integral import integral
 

@@ -15,7 +15,7 @@ from stopgrad.data.standard.cifar import CIFAR10_CLASSES
 from stopgrad.errors import UsageError
 from stopgrad.lab.ledger import runner
 from stopgrad.lab.ledger.scale import SCALES, named
-from stopgrad.lab.ledger.schema import Result, Trial
+from stopgrad.lab.ledger.spec import Result, Trial
 from stopgrad.lab.ledger.store import DEFAULT, TrialStore
 from stopgrad.lab.ledger.training import Training
 from stopgrad.lab.ledger.trials import run_trial

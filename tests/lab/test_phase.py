@@ -9,7 +9,7 @@ import torch
 from stopgrad import diagnostics
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.rules import FAILS, HOLDS
-from stopgrad.lab.ledger.schema import Result
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.lab.ledger.store import Record
 from stopgrad.lab.ledger.trials import run_trial
 from stopgrad.lab.papers.tian2021 import phase_encoder as phase

@@ -18,7 +18,8 @@ from stopgrad.config.parse import merge
 from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import validate
 from stopgrad.lab.ledger.control import STILL
-from stopgrad.lab.ledger.schema import DIGITS, Trial
+from stopgrad.lab.ledger.schema import DIGITS
+from stopgrad.lab.ledger.spec import Trial
 from stopgrad.lab.ledger.trials import run_trial
 from stopgrad.lab.papers.tian2021.integral import integral
 from stopgrad.methods.catalog import CATALOG

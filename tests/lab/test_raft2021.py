@@ -22,7 +22,7 @@ from stopgrad.lab.ledger.rules import (
     HoldsIf,
     Indistinguishable,
 )
-from stopgrad.lab.ledger.schema import Result, Trial
+from stopgrad.lab.ledger.spec import Result, Trial
 from stopgrad.lab.ledger.trials import run_trial
 from stopgrad.lab.papers.raft2021 import fig3, lpi
 from stopgrad.lab.papers.raft2021.common import ADAM, METHODS, PREDICTORS, START

@@ -17,7 +17,8 @@ from stopgrad.lab.ledger import executors, runner
 from stopgrad.lab.ledger.control import control, untrained
 from stopgrad.lab.ledger.rows import read_row
 from stopgrad.lab.ledger.rules import FAILS, HOLDS, Always, Greater
-from stopgrad.lab.ledger.schema import DIGITS, Arm, Result, Trial
+from stopgrad.lab.ledger.schema import DIGITS, Arm
+from stopgrad.lab.ledger.spec import Result, Trial
 from stopgrad.lab.ledger.store import TrialStore
 from stopgrad.lab.page import tables
 from stopgrad.lab.papers.tian2021.decoupled import decoupled

@@ -7,7 +7,8 @@ import pytest
 
 from stopgrad.errors import UsageError
 from stopgrad.lab.ledger.rules import Always, Greater
-from stopgrad.lab.ledger.schema import DIGITS, QUICK_SEEDS, Arm, Trial
+from stopgrad.lab.ledger.schema import DIGITS, QUICK_SEEDS, Arm
+from stopgrad.lab.ledger.spec import Trial
 from stopgrad.lab.papers import collect
 from stopgrad.lab.papers.tian2021.integral import integral
 from stopgrad.lab.papers.tian2021.lemma1 import lemma1

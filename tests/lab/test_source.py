@@ -3,8 +3,8 @@
 from functools import partial
 
 from stopgrad.lab.ledger import runner
-from stopgrad.lab.ledger.schema import Trial
 from stopgrad.lab.ledger.source import source_of
+from stopgrad.lab.ledger.spec import Trial
 from stopgrad.lab.ledger.store import TrialStore
 from stopgrad.lab.papers.tian2021.integral import integral
 

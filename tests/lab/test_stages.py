@@ -10,7 +10,8 @@ from stopgrad.config.facts import Machine
 from stopgrad.lab.ledger import runner
 from stopgrad.lab.ledger.control import STILL
 from stopgrad.lab.ledger.scale import SCALES
-from stopgrad.lab.ledger.schema import DIGITS, Trial
+from stopgrad.lab.ledger.schema import DIGITS
+from stopgrad.lab.ledger.spec import Trial
 from stopgrad.lab.ledger.trials import run_trial
 from stopgrad.lab.papers import EXPERIMENTS
 from stopgrad.methods.method import SiameseLearner

@@ -11,8 +11,8 @@ from benchmarks.forecasts.prediction import trial_for
 from stopgrad.config.resolve import resolve
 from stopgrad.errors import UsageError
 from stopgrad.lab.ledger.control import SEEN, untrained
-from stopgrad.lab.ledger.schema import Result, Trial
 from stopgrad.lab.ledger.source import commit
+from stopgrad.lab.ledger.spec import Result, Trial
 from stopgrad.lab.ledger.store import TrialStore, here
 from stopgrad.lab.papers.tian2021.integral import integral
 from stopgrad.lab.papers.tian2021.lemma1 import lemma1

@@ -24,7 +24,7 @@ import stopgrad as sg
 from stopgrad.config.resolve import resolve
 from stopgrad.errors import UsageError
 from stopgrad.lab.ledger import executors, runner
-from stopgrad.lab.ledger.schema import Result
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.lab.ledger.store import TrialStore
 from stopgrad.lab.sweeps import printing, tables
 from stopgrad.lab.sweeps.grid import Grid

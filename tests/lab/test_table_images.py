@@ -8,7 +8,7 @@ from stopgrad.data.splits.partition import SPLIT_NAMES
 from stopgrad.errors import UsageError
 from stopgrad.lab.ledger.comparison import Comparison
 from stopgrad.lab.ledger.scale import named
-from stopgrad.lab.ledger.schema import Result
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.lab.ledger.table_images import TableImages
 
 SMALL = {"batch_size": 4}

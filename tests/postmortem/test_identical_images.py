@@ -8,7 +8,8 @@ from PIL import Image
 import stopgrad as sg
 from stopgrad.data.sample import ViewSample
 from stopgrad.diagnostics import Reading, examine
-from stopgrad.report.answer import answer, next_steps
+from stopgrad.report.answer import answer
+from stopgrad.report.steps import next_steps
 from stopgrad.stored.run import Run
 
 

@@ -12,12 +12,14 @@ from stopgrad.cli.output import in_words
 from stopgrad.cli.summary import summary_lines
 from stopgrad.config.resolve import resolve
 from stopgrad.diagnostics import Reading, examine, remedies
+from stopgrad.diagnostics.fixes import LOWER_LR
 from stopgrad.diagnostics.series import evidence_series
 from stopgrad.explorer.runs import Given
 from stopgrad.postmortem.compare import Compared, _row
 from stopgrad.report import diagnosed, sections
-from stopgrad.report.answer import NO_FAULT, answer, method_name, next_steps
+from stopgrad.report.answer import NO_FAULT, answer, method_name
 from stopgrad.report.figures.evidence import evidence_figure
+from stopgrad.report.steps import next_steps
 from stopgrad.stored.run import Run
 
 
@@ -118,7 +120,7 @@ def test_the_report_and_the_output_list_what_the_rescues_changed(tmp_path):
 
 @pytest.mark.parametrize("times", [1, 2])
 def test_what_two_rescues_have_tried_is_not_suggested_again(times, tmp_path):
-    done = [rescue(remedies.LOWER_LR.change)] * times
+    done = [rescue(LOWER_LR.change)] * times
     run = stored(tmp_path, settings={"on_collapse": "rescue"}, rescues=done, **CASES["kNN fell"][1])
     commands = " ".join(step.command for step in next_steps(run))
     assert ("optimizer.lr" in commands) == (times == 1)

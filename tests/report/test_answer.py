@@ -10,8 +10,9 @@ from typer.main import get_command
 from stopgrad.cli import app
 from stopgrad.config.resolve import resolve
 from stopgrad.diagnostics.diagnosis import VERDICTS
-from stopgrad.report.answer import MEANING, NO_FAULT, accuracies, answer, next_steps
+from stopgrad.report.answer import MEANING, NO_FAULT, accuracies, answer
 from stopgrad.report.html import parts
+from stopgrad.report.steps import next_steps
 from stopgrad.stored.run import Run
 
 WELL, COLLAPSED = ({"std": std, "effective_rank": 20.0} for std in (0.9, 0.001))

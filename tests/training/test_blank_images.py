@@ -15,7 +15,8 @@ from stopgrad.data.sample import ViewSample
 from stopgrad.data.sources import DataSettings, load_dataset
 from stopgrad.data.views import preset
 from stopgrad.networks.patches import PatchEncoder
-from stopgrad.report.answer import answer, next_steps
+from stopgrad.report.answer import answer
+from stopgrad.report.steps import next_steps
 from stopgrad.stored.run import Run
 from stopgrad.training.trainer import Diverged
 

@@ -16,7 +16,7 @@ from stopgrad._utils import own
 from stopgrad._utils.own_names import own_parts
 from stopgrad.config.own_code import with_own_code
 from stopgrad.config.parse import merge
-from stopgrad.diagnostics.remedies import PREDICTOR
+from stopgrad.diagnostics.fixes import PREDICTOR
 from stopgrad.errors import UsageError
 from stopgrad.methods.catalog import CATALOG
 from stopgrad.methods.predictors import Spectral

@@ -16,7 +16,8 @@ from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import apply_changes, facts_of
 from stopgrad.diagnostics.diagnosis import VERDICTS, Diagnosis, Reading
 from stopgrad.diagnostics.doctor import failure
-from stopgrad.diagnostics.remedies import CHANGES, FIRST, FIXES, fixes_for
+from stopgrad.diagnostics.fixes import FIXES
+from stopgrad.diagnostics.remedies import CHANGES, FIRST, fixes_for
 from stopgrad.diagnostics.rules import RULES
 from stopgrad.methods.catalog import CATALOG
 from stopgrad.methods.method import SiameseLearner

@@ -17,7 +17,8 @@ from stopgrad.config.resolve import resolve
 from stopgrad.data.sources import load_dataset, load_folder_part
 from stopgrad.errors import UsageError
 from stopgrad.jobs import export, load_encoder, pretrain
-from stopgrad.report.answer import answer, next_steps
+from stopgrad.report.answer import answer
+from stopgrad.report.steps import next_steps
 from stopgrad.runs.loading import load_run
 from stopgrad.stored.run import Run, RunFolder
 from stopgrad.training.pretrain import run

@@ -25,7 +25,7 @@ from stopgrad.data.views import Views, evaluation_view
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.measures import materialise
 from stopgrad.lab.ledger.scale import listing
-from stopgrad.lab.ledger.schema import canonical
+from stopgrad.lab.ledger.spec import canonical
 
 VERSION = 1
 """Part of the name of a file in the cache. Raise it if the content changes."""

@@ -22,7 +22,7 @@ from stopgrad.evaluation.linear import ProbeResult, few_labels, limited_threads,
 from stopgrad.evaluation.measures import Embedder
 from stopgrad.evaluation.scored import Scored
 from stopgrad.evaluation.shares import ALONE, Shares
-from stopgrad.methods.target_modules import TeacherTarget
+from stopgrad.methods.teacher_modules import TeacherTarget
 from stopgrad.networks.encoders import Encoder
 
 LABELS_A_CLASS = 20

@@ -17,7 +17,7 @@ from stopgrad.evaluation.blocks import refuse_blocks
 from stopgrad.exports import Format, export_encoder, sample_files
 from stopgrad.jobs.inputs import Inputs, data_settings, job
 from stopgrad.networks.adapted import ADAPTED
-from stopgrad.report.answer import student_command
+from stopgrad.report.steps import student_command
 from stopgrad.stored.checkpoint import weights_file
 from stopgrad.stored.run import Run
 

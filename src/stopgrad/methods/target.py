@@ -25,9 +25,8 @@ from stopgrad.methods.target_modules import (
     MemoryTarget,
     Schedule,
     TargetModule,
-    TeacherLoss,
-    TeacherTarget,
 )
+from stopgrad.methods.teacher_modules import TeacherLoss, TeacherTarget
 
 Momentum = Annotated[float, Field(ge=0, lt=1)]
 

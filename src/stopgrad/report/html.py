@@ -31,8 +31,9 @@ from stopgrad.report.page import (
 )
 from stopgrad.report.sheet import sheet
 from stopgrad.report.unscored import as_reported
+from stopgrad.stored.arrays import Evaluation
 from stopgrad.stored.private_paths import without_paths
-from stopgrad.stored.run import Evaluation, Run
+from stopgrad.stored.run import Run
 
 MOST_COLUMNS = 200  # most epochs in a heat map
 EIGENVALUES = "Eigenvalues of the predictor"

@@ -23,8 +23,10 @@ from stopgrad.report.figures.curves import MEASURES, NODES
 from stopgrad.report.finetuned import NO_ACCURACY
 from stopgrad.report.published import comparison
 from stopgrad.report.rescues import rescues
+from stopgrad.report.steps import Step, next_steps
 from stopgrad.report.unscored import NOT_SCORED
-from stopgrad.stored.run import Evaluation, Run, SideBySide
+from stopgrad.stored.arrays import Evaluation, SideBySide
+from stopgrad.stored.run import Run
 
 PROBES = (
     ("knn", "kNN"),
@@ -53,7 +55,7 @@ SKIPPED_SHOWN = 200
 
 def header(run: Run) -> str:
     """Return the first screen: the verdict, accuracies, a few nearest neighbours, and what to do next."""
-    said, steps = answer.answer(run), answer.next_steps(run)
+    said, steps = answer.answer(run), next_steps(run)
     what = f"{text(answer.method_name(run))} on {_data(run)}"
     return (
         f'<p class="note about">{what}</p>'
@@ -113,7 +115,7 @@ def _paragraph(words: str) -> str:
     return f"<p>{escape(words)}</p>" if words else ""
 
 
-def _step(step: answer.Step) -> str:
+def _step(step: Step) -> str:
     parts = re.findall(r"--\S+ (?!--)\S+|\S+", step.command)  # lines break between these
     words = " ".join(f"<span>{escape(part)}</span>" for part in parts)
     return f"<p>{escape(step.why)}</p>" + (f"<pre tabindex='0'>{words}</pre>" if words else "")

@@ -5,7 +5,8 @@ from typing import Any, TypeVar, cast
 
 from stopgrad._utils.files import JsonObject
 from stopgrad.report.accuracies import ACCURACIES
-from stopgrad.stored.run import Evaluation, Run
+from stopgrad.stored.arrays import Evaluation
+from stopgrad.stored.run import Run
 from stopgrad.stored.summary import RunSummary
 
 SomeRun = TypeVar("SomeRun", bound=Run)

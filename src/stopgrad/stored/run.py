@@ -2,12 +2,11 @@
 
 import json
 import math
-import zipfile
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import numpy as np
 from numpy.typing import NDArray
@@ -30,10 +29,10 @@ from stopgrad.diagnostics.series import Series, evidence_series
 from stopgrad.errors import UsageError
 from stopgrad.migrations.metrics import unlogged_facts
 from stopgrad.migrations.settings import migrate_settings
-from stopgrad.stored.formats import KEY, METRICS, SUMMARY, check_npz
+from stopgrad.stored.arrays import Evaluation, SideBySide, evaluation_in, read_npz, side_by_side_in
+from stopgrad.stored.formats import KEY, METRICS, SUMMARY
 from stopgrad.stored.summary import RunSummary
 
-Content = TypeVar("Content")
 ADAPT = "adapt"
 """The method in the settings of a run of `stopgrad adapt`."""
 FINAL = {"z": "z_train", "p": "p_train", "z_eval": "z", "p_eval": "p"}
@@ -130,41 +129,6 @@ class RunFolder:
     def is_run(self) -> bool:
         """Whether the folder holds any of the main files of a run."""
         return any(file.is_file() for file in (self.config, self.metrics, self.summary))
-
-
-@dataclass(frozen=True)
-class Evaluation:
-    """The held-out images of `evaluation.npz`: their features h (N, D), thumbnails (N, C, s, s) and names.
-
-    C is 1 or 3. Labels (N,) are indices into ``classes``. Both are None for data without labels.
-    """
-
-    h: NDArray[np.float32]
-    thumbnails: NDArray[np.uint8]
-    ids: tuple[str, ...]
-    labels: NDArray[np.int64] | None
-    classes: tuple[str, ...] | None
-
-    def label_name(self, index: int) -> str | None:
-        """Return the class name of image `index`, or None if it is not known."""
-        label = -1 if self.labels is None else int(self.labels[index])
-        if label < 0:
-            return None
-        return self.classes[label] if self.classes and label < len(self.classes) else str(label)
-
-
-@dataclass(frozen=True)
-class SideBySide:
-    """The content of `neighbours.npz`: Q queries, each with its k nearest among ``searched`` images.
-
-    ``rows`` (2, Q, 1 + k) are rows of ``images``, the query first: for the encoder and the frozen network.
-    ``similarity`` (2, Q, k) has the cosines.
-    """
-
-    images: Evaluation
-    rows: NDArray[np.int64]
-    similarity: NDArray[np.float64]
-    searched: int
 
 
 class Run:
@@ -275,22 +239,22 @@ class Run:
     @cached_property
     def evaluation(self) -> Evaluation | None:
         """The held-out images and their features; None before the run has ended."""
-        return _read_npz(self.folder.evaluation, _evaluation)
+        return read_npz(self.folder.evaluation, evaluation_in)
 
     @cached_property
     def neighbours(self) -> SideBySide | None:
         """The same queries under the encoder and under the frozen network, if the run has compared them."""
-        return _read_npz(self.folder.neighbours, _side_by_side)
+        return read_npz(self.folder.neighbours, side_by_side_in)
 
     @cached_property
     def labelled_ids(self) -> frozenset[str]:
         """The images whose labels have shaped the encoder. No accuracy may be measured on them."""
-        return frozenset(_read_npz(self.folder.labelled, lambda arrays: arrays["ids"].tolist()) or ())
+        return frozenset(read_npz(self.folder.labelled, lambda arrays: arrays["ids"].tolist()) or ())
 
     @cached_property
     def label_matrix(self) -> NDArray[np.float32] | None:
         """The matrix (D, D) by which these labels have changed the vectors."""
-        return _read_npz(self.folder.labelled, lambda arrays: arrays["matrix"])
+        return read_npz(self.folder.labelled, lambda arrays: arrays["matrix"])
 
     @cached_property
     def monitored(self) -> tuple[Reading, ...]:
@@ -482,35 +446,6 @@ def changes_since(before: JsonObject, now: JsonObject, step: int, warm: bool) ->
         "colour_rise": colours - first_colours,
     }
     return {name: value for name, value in found.items() if math.isfinite(value)}
-
-
-def _read_npz(file: Path, take: Callable[[Mapping[str, Any]], Content]) -> Content | None:
-    """Return what ``take`` makes of the arrays in a file; None if there is no such file."""
-    if not file.is_file():
-        return None
-    try:
-        check_npz(file)
-        with np.load(file, allow_pickle=False) as arrays:
-            return take(arrays)
-    except UsageError:
-        raise
-    except (ValueError, KeyError, OSError, EOFError, zipfile.BadZipFile) as error:
-        raise UsageError(f"{file}: cannot be read ({error}); resume the run to write it again") from error
-
-
-def _evaluation(arrays: Mapping[str, Any]) -> Evaluation:
-    classes = arrays.get("classes")
-    return Evaluation(
-        h=arrays["h"],
-        thumbnails=arrays["thumbnails"],
-        ids=tuple(map(str, arrays["ids"])),
-        labels=arrays.get("labels"),
-        classes=None if classes is None else tuple(map(str, classes)),
-    )
-
-
-def _side_by_side(arrays: Mapping[str, Any]) -> SideBySide:
-    return SideBySide(_evaluation(arrays), arrays["rows"], arrays["similarity"], int(arrays["searched"]))
 
 
 def _is_row(row: Any) -> bool:

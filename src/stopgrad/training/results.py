@@ -38,7 +38,7 @@ from stopgrad.evaluation.probes import (
 from stopgrad.evaluation.published import Prepared, compare_with_published, published_start
 from stopgrad.evaluation.shares import ALONE
 from stopgrad.methods.method import Learner
-from stopgrad.methods.target_modules import TeacherTarget
+from stopgrad.methods.teacher_modules import TeacherTarget
 from stopgrad.runs.results import save_embedding, save_export, write_summary
 from stopgrad.runs.seen_labels import SeenLabels, has_seen_label, without_seen_labels
 from stopgrad.runs.time_limit import comparison_time

@@ -15,7 +15,7 @@ from stopgrad.data.sources import for_channels
 from stopgrad.evaluation.measures import Embedder, materialise
 from stopgrad.methods.method import Learner, SiameseLearner
 from stopgrad.methods.target import Teacher
-from stopgrad.methods.target_modules import TeacherTarget
+from stopgrad.methods.teacher_modules import TeacherTarget
 from stopgrad.networks.encoders import Encoder
 from stopgrad.networks.patches import PATCHES, PatchEncoder
 from stopgrad.networks.teacher import TeacherEncoder

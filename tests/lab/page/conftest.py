@@ -3,7 +3,8 @@ from collections.abc import Callable
 import pytest
 
 from stopgrad.lab.ledger import control
-from stopgrad.lab.ledger.schema import Experiment, Result
+from stopgrad.lab.ledger.schema import Experiment
+from stopgrad.lab.ledger.spec import Result
 
 from .made_up import NUMBERS
 

@@ -6,7 +6,7 @@ from statistics import fmean, stdev
 import numpy as np
 import pytest
 
-from stopgrad.lab.ledger.schema import Result
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.lab.papers.raft2021.common import START
 from stopgrad.lab.papers.raft2021.fig3 import ARCS
 from stopgrad.lab.papers.raft2021.tbl1 import TABLE1

@@ -16,8 +16,9 @@ from stopgrad.lab.ledger.rules import (
     Unreachable,
 )
 from stopgrad.lab.ledger.scale import SCALES
-from stopgrad.lab.ledger.schema import FULL_SCALES, Experiment, Result, Trial
+from stopgrad.lab.ledger.schema import FULL_SCALES, Experiment
 from stopgrad.lab.ledger.source import source_of
+from stopgrad.lab.ledger.spec import Result, Trial
 from stopgrad.lab.ledger.statistics import summarise
 from stopgrad.lab.ledger.store import Record, TrialStore
 from stopgrad.lab.page import arms, html, markdown, measures, tables, verdict

@@ -8,7 +8,7 @@ from benchmarks.forecasts import pairs, section
 from benchmarks.forecasts import prediction as exact
 from benchmarks.forecasts.prediction import trials
 from stopgrad.lab.ledger.rows import read_row
-from stopgrad.lab.ledger.schema import Result
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.lab.ledger.store import Record
 from stopgrad.lab.page import markdown
 from stopgrad.methods.target import Same

@@ -17,8 +17,8 @@ from stopgrad.lab.ledger import sweep
 from stopgrad.lab.ledger.control import STILL
 from stopgrad.lab.ledger.runner import Job
 from stopgrad.lab.ledger.scale import Scale
-from stopgrad.lab.ledger.schema import Result, Trial
 from stopgrad.lab.ledger.scores import UNTRAINED
+from stopgrad.lab.ledger.spec import Result, Trial
 from stopgrad.lab.ledger.store import TrialStore
 from stopgrad.lab.ledger.sweep import Sweep, Variant
 

@@ -3,7 +3,8 @@
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
-from stopgrad.lab.ledger.schema import DIGITS, QUICK, Experiment, Result, Trial
+from stopgrad.lab.ledger.schema import DIGITS, QUICK, Experiment
+from stopgrad.lab.ledger.spec import Result, Trial
 
 if TYPE_CHECKING:
     from stopgrad.config.schema import RunSettings

@@ -22,7 +22,7 @@ import psutil
 from stopgrad._utils.extras import require
 from stopgrad.data.workers.parallel import processors
 from stopgrad.errors import unknown
-from stopgrad.lab.ledger.schema import Result, Trial
+from stopgrad.lab.ledger.spec import Result, Trial
 from stopgrad.lab.ledger.store import THREADS
 from stopgrad.lab.ledger.trials import run_trial
 

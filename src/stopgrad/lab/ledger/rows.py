@@ -5,7 +5,8 @@ from dataclasses import asdict, dataclass, field, replace
 from typing import Any, TypeVar
 
 from stopgrad.lab.ledger.rules import STEPS, DecisionRule, Numbers, Verdict
-from stopgrad.lab.ledger.schema import AddedSeeds, Experiment, Trial
+from stopgrad.lab.ledger.schema import AddedSeeds, Experiment
+from stopgrad.lab.ledger.spec import Trial
 from stopgrad.lab.ledger.statistics import summarise
 from stopgrad.lab.ledger.store import Record, TrialStore
 

@@ -20,7 +20,8 @@ from stopgrad.lab.ledger.executors import (
     visible_gpus,
     wait_for,
 )
-from stopgrad.lab.ledger.schema import Experiment, Trial
+from stopgrad.lab.ledger.schema import Experiment
+from stopgrad.lab.ledger.spec import Trial
 from stopgrad.lab.ledger.store import TrialStore
 from stopgrad.runs.time_limit import seconds_of
 

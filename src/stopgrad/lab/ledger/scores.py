@@ -17,7 +17,7 @@ from stopgrad.config.resolve import resolve
 from stopgrad.diagnostics.diagnosis import COLLAPSES
 from stopgrad.evaluation.review import Asked
 from stopgrad.lab.ledger.runner import Job
-from stopgrad.lab.ledger.schema import Result, Trial, canonical
+from stopgrad.lab.ledger.spec import Result, Trial, canonical
 from stopgrad.lab.ledger.store import Record, TrialStore
 from stopgrad.stored.run import Run, RunFolder
 

@@ -5,7 +5,7 @@ import subprocess
 from functools import cache
 from pathlib import Path
 
-from stopgrad.lab.ledger.schema import Trial
+from stopgrad.lab.ledger.spec import Trial
 
 PACKAGE = Path(__file__).parents[2]
 NO_NUMBERS = ("cli/", "explorer/", "report/", "lab/page/")

@@ -13,7 +13,7 @@ from stopgrad.lab.ledger.executors import executor_named, wait_for
 from stopgrad.lab.ledger.protocols import Protocol
 from stopgrad.lab.ledger.runner import Finished, Job
 from stopgrad.lab.ledger.scale import Scale
-from stopgrad.lab.ledger.schema import Result, Trial
+from stopgrad.lab.ledger.spec import Result, Trial
 from stopgrad.lab.ledger.store import TrialStore
 from stopgrad.runs.memory import freed_memory_kept
 from stopgrad.runs.processes import launch

@@ -13,7 +13,7 @@ from stopgrad.config.parse import leaves
 from stopgrad.diagnostics.diagnosis import COLLAPSES
 from stopgrad.errors import UsageError
 from stopgrad.lab.ledger.own_code import announce
-from stopgrad.lab.ledger.schema import ONLY_SPEED, Function, Result, Trial
+from stopgrad.lab.ledger.spec import ONLY_SPEED, Function, Result, Trial
 
 if TYPE_CHECKING:
     from torch import nn

@@ -17,8 +17,8 @@ from stopgrad.lab.ledger.rules import (
     Tuned,
     Verdict,
 )
-from stopgrad.lab.ledger.schema import canonical
 from stopgrad.lab.ledger.source import source_of
+from stopgrad.lab.ledger.spec import canonical
 from stopgrad.lab.ledger.statistics import summarise
 from stopgrad.lab.ledger.store import Record
 from stopgrad.lab.page import measures, verdict

@@ -3,7 +3,8 @@
 from collections.abc import Mapping
 from typing import Any
 
-from stopgrad.lab.ledger.schema import Arm, Result
+from stopgrad.lab.ledger.schema import Arm
+from stopgrad.lab.ledger.spec import Result
 
 CHOSEN_ON = "60000 images, 10 classes, 82b20c4594c0"
 """The JPEG copy of CIFAR-10 that the stored trials use."""

@@ -30,8 +30,8 @@ from stopgrad.jobs.own_inputs import with_own_inputs
 from stopgrad.jobs.probing import Transfer, sets_of
 from stopgrad.lab.ledger.own_code import OwnEncoder, packed
 from stopgrad.lab.ledger.runner import Job
-from stopgrad.lab.ledger.schema import Trial, canonical
 from stopgrad.lab.ledger.scores import Further, Scoring
+from stopgrad.lab.ledger.spec import Trial, canonical
 from stopgrad.lab.ledger.sweep import Sweep, Variant
 from stopgrad.lab.sweeps.ablations import ABLATIONS
 from stopgrad.lab.sweeps.files import Files, places_in

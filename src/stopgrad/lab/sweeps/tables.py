@@ -12,8 +12,8 @@ from stopgrad._utils.files import whole_file, write_text
 from stopgrad.config.parse import text_of
 from stopgrad.evaluation.review import DRAWS, FEW, OVER_FOLDS
 from stopgrad.jobs.tables import write_table
-from stopgrad.lab.ledger.schema import Result
 from stopgrad.lab.ledger.scores import BASELINES, BEFORE_TRAINING, SOLVED, START, UNTRAINED, before_training
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.lab.ledger.statistics import student
 from stopgrad.lab.ledger.store import Record, TrialStore
 from stopgrad.lab.ledger.sweep import Line

@@ -18,8 +18,9 @@ from stopgrad.data.labels.in_memory.arrays import (
     is_single,
 )
 from stopgrad.data.labels.interpreter import Rows, meanings, named_classes
+from stopgrad.data.labels.tables.column_search import find_roles
 from stopgrad.data.labels.tables.spreadsheet import LOOKED_AT, clean
-from stopgrad.data.labels.tables.table_columns import HEADINGS, Columns, find_roles, heading
+from stopgrad.data.labels.tables.table_columns import HEADINGS, Columns, heading
 from stopgrad.data.settings import NONE, DataSettings
 from stopgrad.errors import UsageError
 

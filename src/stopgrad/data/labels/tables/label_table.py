@@ -31,6 +31,7 @@ from stopgrad.data.labels.shapes.positions import (
 from stopgrad.data.labels.shapes.scene_files import SUFFIXES as OF_SCENES
 from stopgrad.data.labels.shapes.scene_files import NoSuchScene, are_one_per_scene, scene_of
 from stopgrad.data.labels.shapes.vector_files import are_one_per_class, is_vector_file, read_layer
+from stopgrad.data.labels.tables.column_search import find_columns
 from stopgrad.data.labels.tables.match_files import MISSING, FileNames
 from stopgrad.data.labels.tables.spreadsheet import (
     LOOKED_AT,
@@ -41,14 +42,7 @@ from stopgrad.data.labels.tables.spreadsheet import (
     rows_of_records,
     without_classes,
 )
-from stopgrad.data.labels.tables.table_columns import (
-    Columns,
-    OnlySamples,
-    Unusable,
-    find_columns,
-    find_header,
-    heading,
-)
+from stopgrad.data.labels.tables.table_columns import Columns, OnlySamples, Unusable, find_header, heading
 from stopgrad.data.labels.tables.workbook import read_sheets
 from stopgrad.data.labels.tools.export import Export, short_names
 from stopgrad.data.labels.tools.exports import export_in_rows, read_export

@@ -8,7 +8,8 @@ import torch
 from torch import Tensor
 
 from stopgrad.lab.ledger.rules import All, Always
-from stopgrad.lab.ledger.schema import Experiment, Result
+from stopgrad.lab.ledger.schema import Experiment
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.lab.papers.halvagal2023.common import ROUNDING, M, apart, pair_rates
 
 

@@ -5,7 +5,8 @@ from typing import Any
 import numpy as np
 
 from stopgrad.lab.ledger.rules import All, Always, DecisionRule, HoldsIf
-from stopgrad.lab.ledger.schema import Arm, Experiment, Result
+from stopgrad.lab.ledger.schema import Arm, Experiment
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.lab.papers.halvagal2023.common import EIGENVALUE, TIME
 from stopgrad.theory.domain import whole
 from stopgrad.theory.figures import style

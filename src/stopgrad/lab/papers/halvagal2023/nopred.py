@@ -5,7 +5,8 @@ from functools import partial
 import numpy as np
 
 from stopgrad.lab.ledger.rules import All, Always, HoldsIf
-from stopgrad.lab.ledger.schema import Arm, Experiment, Result
+from stopgrad.lab.ledger.schema import Arm, Experiment
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.lab.page import traces
 from stopgrad.lab.papers.halvagal2023.common import ROUNDING, TIME, M, N, apart, rates, views
 

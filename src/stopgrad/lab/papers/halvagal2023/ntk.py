@@ -14,7 +14,8 @@ from torch import Tensor, nn
 from torch.func import functional_call, jacrev
 
 from stopgrad.lab.ledger.rules import All, Always, DecisionRule, HoldsIf
-from stopgrad.lab.ledger.schema import Arm, Experiment, Result
+from stopgrad.lab.ledger.schema import Arm, Experiment
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.lab.papers.halvagal2023.common import ROUNDING, M, apart, pair_rates
 
 IMAGES, INPUTS, HIDDEN = 12, 16, 8

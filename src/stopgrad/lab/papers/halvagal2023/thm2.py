@@ -3,7 +3,8 @@
 import numpy as np
 
 from stopgrad.lab.ledger.rules import All, Always, DecisionRule, HoldsIf
-from stopgrad.lab.ledger.schema import Arm, Experiment, Result
+from stopgrad.lab.ledger.schema import Arm, Experiment
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.lab.papers.halvagal2023.common import (
     PLAIN_AND_ISO,
     ROUNDING,

@@ -7,7 +7,8 @@ itself, and B (n, n) that of two views of an image.
 import numpy as np
 
 from stopgrad.lab.ledger.rules import All, Always, HoldsIf
-from stopgrad.lab.ledger.schema import Experiment, Result
+from stopgrad.lab.ledger.schema import Experiment
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.theory import raft
 from stopgrad.theory.flow import Flow
 from stopgrad.theory.linear_algebra import symmetric_part

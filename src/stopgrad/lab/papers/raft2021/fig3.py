@@ -9,7 +9,8 @@ import torch
 
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.rules import All, Greater, HoldsIf
-from stopgrad.lab.ledger.schema import MINUTES, QUICK, SEEDS, Arm, Experiment, Result
+from stopgrad.lab.ledger.schema import MINUTES, QUICK, SEEDS, Arm, Experiment
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.lab.ledger.statistics import summarise
 from stopgrad.lab.ledger.trials import as_begun, pretrain, run_folder
 from stopgrad.lab.page import traces

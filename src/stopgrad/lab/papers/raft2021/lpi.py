@@ -6,7 +6,8 @@ from typing import Any
 
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.rules import NARROWED, UNFAIR, WAITS, All, DecisionRule, Within
-from stopgrad.lab.ledger.schema import MINUTES, QUICK, SEEDS, Arm, Experiment, Result
+from stopgrad.lab.ledger.schema import MINUTES, QUICK, SEEDS, Arm, Experiment
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.lab.ledger.trials import train
 from stopgrad.lab.page import traces
 from stopgrad.lab.papers.raft2021.common import (

@@ -7,7 +7,8 @@ import torch
 
 from stopgrad.diagnostics import unit
 from stopgrad.lab.ledger.rules import All, Always, HoldsIf
-from stopgrad.lab.ledger.schema import Experiment, Result
+from stopgrad.lab.ledger.schema import Experiment
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.methods.distances import squared_l2
 
 

@@ -9,7 +9,8 @@ import torch
 from torch import Tensor
 
 from stopgrad.lab.ledger.rules import All, Always
-from stopgrad.lab.ledger.schema import Arm, Experiment, Result
+from stopgrad.lab.ledger.schema import Arm, Experiment
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.lab.page import traces
 from stopgrad.lab.papers.raft2021.common import PREDICTORS
 from stopgrad.methods.catalog import CATALOG

@@ -11,7 +11,8 @@ from scipy.linalg import subspace_angles
 
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.rules import All, Always, HoldsIf
-from stopgrad.lab.ledger.schema import Arm, Experiment, Result
+from stopgrad.lab.ledger.schema import Arm, Experiment
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.lab.page import traces
 from stopgrad.lab.papers.tian2021.common import ROUNDING
 from stopgrad.theory.figures import style

@@ -4,7 +4,8 @@ import numpy as np
 import torch
 
 from stopgrad.lab.ledger.rules import All, Always
-from stopgrad.lab.ledger.schema import Arm, Experiment, Result
+from stopgrad.lab.ledger.schema import Arm, Experiment
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.theory.triplet import WeightTriplet, energy, slopes
 
 L_D, L_S, W_A = 0.5, 1.0, 1.0

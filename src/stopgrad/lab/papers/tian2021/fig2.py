@@ -14,7 +14,8 @@ from torch import Tensor
 from stopgrad import diagnostics
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.rules import All, DecisionRule, HoldsIf, Within
-from stopgrad.lab.ledger.schema import DIGITS, MINUTES, QUICK, SEEDS, Arm, Experiment, Result
+from stopgrad.lab.ledger.schema import DIGITS, MINUTES, QUICK, SEEDS, Arm, Experiment
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.lab.ledger.trials import rounded
 from stopgrad.lab.page import traces
 from stopgrad.lab.papers.tian2021.arms import PAPER_DECAY, RECIPE_DECAY, SCALED_DECAY

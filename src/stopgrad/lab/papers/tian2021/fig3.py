@@ -5,7 +5,8 @@ from collections.abc import Sequence
 import numpy as np
 
 from stopgrad.lab.ledger.rules import All, Always
-from stopgrad.lab.ledger.schema import Arm, Experiment, Result
+from stopgrad.lab.ledger.schema import Arm, Experiment
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.theory.basins import collapses
 from stopgrad.theory.figures import style
 from stopgrad.theory.figures.plane import (

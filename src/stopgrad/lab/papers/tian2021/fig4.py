@@ -5,7 +5,8 @@ from collections.abc import Sequence
 import numpy as np
 
 from stopgrad.lab.ledger.rules import All, Always
-from stopgrad.lab.ledger.schema import Experiment, Result
+from stopgrad.lab.ledger.schema import Experiment
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.theory.domain import POSITIVE, number
 from stopgrad.theory.figures import style
 from stopgrad.theory.fixed_points import fixed_points, roots

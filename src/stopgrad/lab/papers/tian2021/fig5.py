@@ -6,7 +6,8 @@ from typing import Any
 import numpy as np
 
 from stopgrad.lab.ledger.rules import All, Always, Greater
-from stopgrad.lab.ledger.schema import Arm, Experiment, Result
+from stopgrad.lab.ledger.schema import Arm, Experiment
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.lab.papers.tian2021.common import SIGMA2, arrival
 from stopgrad.theory.domain import POSITIVE, number, several
 from stopgrad.theory.figures import style

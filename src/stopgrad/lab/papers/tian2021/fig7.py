@@ -9,7 +9,8 @@ import numpy as np
 
 from stopgrad.errors import UsageError
 from stopgrad.lab.ledger.rules import All, Always
-from stopgrad.lab.ledger.schema import Arm, Experiment, Result
+from stopgrad.lab.ledger.schema import Arm, Experiment
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.lab.papers.tian2021.common import SIGMA2
 from stopgrad.theory.domain import POSITIVE, number, several, whole
 from stopgrad.theory.figures import style

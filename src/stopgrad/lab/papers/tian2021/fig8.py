@@ -8,7 +8,8 @@ from collections.abc import Sequence
 import numpy as np
 
 from stopgrad.lab.ledger.rules import All, Always
-from stopgrad.lab.ledger.schema import Arm, Experiment, Result
+from stopgrad.lab.ledger.schema import Arm, Experiment
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.lab.papers.tian2021.common import RTOL, SIGMA2
 from stopgrad.theory.figures import style
 from stopgrad.theory.reduced import Reduced, log_times

@@ -7,7 +7,8 @@ import torch
 from scipy.integrate import solve_ivp
 
 from stopgrad.lab.ledger.rules import All, Always, HoldsIf
-from stopgrad.lab.ledger.schema import Arm, Experiment, Result
+from stopgrad.lab.ledger.schema import Arm, Experiment
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.lab.page import traces
 from stopgrad.lab.papers.tian2021.common import ROUNDING
 from stopgrad.theory import modes as of_mode

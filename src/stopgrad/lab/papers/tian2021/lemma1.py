@@ -9,7 +9,8 @@ import torch
 from torch import Tensor
 
 from stopgrad.lab.ledger.rules import All, Always
-from stopgrad.lab.ledger.schema import Experiment, Result
+from stopgrad.lab.ledger.schema import Experiment
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.lab.page import traces
 from stopgrad.lab.papers.tian2021.common import N1, random_flow
 from stopgrad.theory import sgd

@@ -6,7 +6,8 @@ import numpy as np
 from scipy.linalg import expm
 
 from stopgrad.lab.ledger.rules import All, Always
-from stopgrad.lab.ledger.schema import Arm, Experiment, Result
+from stopgrad.lab.ledger.schema import Arm, Experiment
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.lab.page import traces
 from stopgrad.lab.papers.tian2021.common import N1, ROUNDING, SIZE, random_flow
 

@@ -6,7 +6,8 @@ import numpy as np
 from scipy.optimize import brentq
 
 from stopgrad.lab.ledger.rules import All, Always, HoldsIf
-from stopgrad.lab.ledger.schema import Experiment, Result
+from stopgrad.lab.ledger.schema import Experiment
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.lab.papers.tian2021.common import arrival
 from stopgrad.theory import modes as of_mode
 from stopgrad.theory.basins import collapses

@@ -17,7 +17,7 @@ from torch import Tensor, nn
 from stopgrad import diagnostics
 from stopgrad.diagnostics.diagnosis import COLLAPSES
 from stopgrad.diagnostics.spectra import rank_of
-from stopgrad.lab.ledger.schema import Result
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.lab.ledger.trials import rounded
 from stopgrad.lab.papers.tian2021.phases import DataModes, agreement, axis, draw, modes_of, panel
 from stopgrad.methods.method import SiameseLearner

@@ -11,7 +11,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from stopgrad.lab.ledger.schema import Result
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.lab.papers.tian2021.phases import DataModes, agreement, axis, draw, modes_of, panel
 from stopgrad.theory.basins import collapses
 from stopgrad.theory.statistics import ViewMoments, gaussian_views

@@ -24,7 +24,8 @@ from torch import Tensor
 
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.rules import Pooled
-from stopgrad.lab.ledger.schema import Arm, Experiment, Result
+from stopgrad.lab.ledger.schema import Arm, Experiment
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.theory.figures import style
 from stopgrad.theory.modes import Modes
 from stopgrad.theory.statistics import ViewMoments

@@ -6,7 +6,8 @@ from dataclasses import replace
 import numpy as np
 
 from stopgrad.lab.ledger.rules import All, Always, HoldsIf
-from stopgrad.lab.ledger.schema import Arm, Experiment, Result
+from stopgrad.lab.ledger.schema import Arm, Experiment
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.lab.papers.tian2021.common import ROUNDING, random_flow
 from stopgrad.theory.flow import FlowTrajectory
 

@@ -7,7 +7,8 @@ from typing import Any
 import numpy as np
 
 from stopgrad.lab.ledger.rules import All, Always, HoldsIf
-from stopgrad.lab.ledger.schema import Arm, Experiment, Result
+from stopgrad.lab.ledger.schema import Arm, Experiment
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.lab.page import traces
 from stopgrad.lab.papers.tian2021.common import N1, N2, ROUNDING, SIZE, random_flow
 from stopgrad.theory import flow as flows

@@ -7,7 +7,8 @@ import torch
 from torch import Tensor
 
 from stopgrad.lab.ledger.rules import All, Always
-from stopgrad.lab.ledger.schema import Arm, Experiment, Result
+from stopgrad.lab.ledger.schema import Arm, Experiment
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.lab.papers.zhang2022.common import ROUNDING
 from stopgrad.methods.distances import DISTANCES, Distance
 

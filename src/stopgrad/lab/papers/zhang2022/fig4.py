@@ -15,7 +15,8 @@ from torch import Tensor
 from stopgrad.diagnostics import center_norm, decompose, residual_norm, unit
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.rules import All, DecisionRule, Greater, HoldsIf, Within
-from stopgrad.lab.ledger.schema import SEEDS, Arm, Experiment, Result
+from stopgrad.lab.ledger.schema import SEEDS, Arm, Experiment
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.lab.page import traces
 from stopgrad.lab.papers.zhang2022.common import ENDS, SHORT, ending_colours
 from stopgrad.methods.method import Nodes

@@ -12,7 +12,8 @@ import torch
 from stopgrad.diagnostics import unit
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.rules import NARROWED, All, Always, Within
-from stopgrad.lab.ledger.schema import SEEDS, Arm, Experiment, Result
+from stopgrad.lab.ledger.schema import SEEDS, Arm, Experiment
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.lab.ledger.statistics import summarise
 from stopgrad.lab.page import traces
 from stopgrad.lab.papers.zhang2022.common import ROUNDING, SHORT

@@ -13,7 +13,8 @@ from torch import Tensor
 from stopgrad.diagnostics import decorrelation_pull, extra_cosines
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.rules import NARROWED, All, Always, Greater, HoldsIf, Within
-from stopgrad.lab.ledger.schema import SEEDS, Arm, Experiment, Result
+from stopgrad.lab.ledger.schema import SEEDS, Arm, Experiment
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.lab.page import traces
 from stopgrad.lab.papers.zhang2022.common import ROUNDING, SHORT
 from stopgrad.theory.decomposition import infonce

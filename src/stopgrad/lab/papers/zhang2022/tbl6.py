@@ -13,7 +13,8 @@ from torch import Tensor, nn
 
 from stopgrad.diagnostics import decompose, unit
 from stopgrad.lab.ledger.rules import WAITS, After, All, DecisionRule, HoldsIf, Within
-from stopgrad.lab.ledger.schema import SEEDS, Arm, Experiment, Result
+from stopgrad.lab.ledger.schema import SEEDS, Arm, Experiment
+from stopgrad.lab.ledger.spec import Result
 from stopgrad.lab.page import arms
 from stopgrad.lab.papers.zhang2022.common import LONG_RUN, SHORT
 
