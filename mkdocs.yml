@@ -134,7 +134,6 @@ nav:
   - Measurements:
       - measurements/cascade.md
       - measurements/finetune.md
-      - measurements/few_labels.md
       - measurements/map.md
       - measurements/checking.md
       - measurements/shares.md
@@ -144,7 +143,6 @@ nav:
       - measurements/methods.md
       - measurements/one_core.md
       - measurements/gpu.md
-      - measurements/accuracy.md
       - measurements/diagnosis.md
       - measurements/forecasts.md
       - measurements/folders.md

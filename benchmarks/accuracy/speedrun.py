@@ -32,7 +32,7 @@ smaller ones are not enlarged.
 What is finished on a machine stands in benchmarks/results/speedrun.json and is not run again there: each
 machine and each data set has its own tables. A processor that computes in bfloat16 is another machine, also
 if it has the same name. `--write` writes benchmarks/results/speedrun.md and, with Chromium, the picture of it
-in docs/img. With `--seeds` and no number behind it, nothing else is done.
+beside it. With `--seeds` and no number behind it, nothing else is done.
 """
 
 import os
@@ -69,7 +69,7 @@ from stopgrad.data.sources import load_folder_part
 from stopgrad.networks.encoders import EncoderSettings, build_encoder
 from stopgrad.stored.run import Run
 
-PICTURE = ROOT / "docs/img/speedrun.svg"
+PICTURE = ROOT / "benchmarks/results/speedrun.svg"
 STABLE = "stable-pretraining"
 LARGEST = 64
 BATCH = 256

@@ -19,7 +19,7 @@ from stopgrad.lab.ledger.store import TrialStore
 from stopgrad.lab.page import markdown, tables
 
 SHIPPED = Path("src/stopgrad/diagnostics") / FILE.name
-PAGE = Path("docs/measurements/forecasts.md")
+PAGE = Path("benchmarks/forecasts/README.md")
 HEADING = "## Results\n"
 """All of `PAGE` after this heading is generated."""
 
