@@ -9,8 +9,9 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache, cached_property
-from posixpath import basename, dirname
+from posixpath import dirname
 
+from stopgrad.data.plates.wells import fields_by_well
 from stopgrad.data.settings import DataSettings
 from stopgrad.data.usual_names import UNLABELLED, core, spelling
 
@@ -25,8 +26,6 @@ PARTS = ("replicate", "plate", "specimen", "sample", "lesion", "slide", "well", 
 LEVELS = (*CONDITIONS, GROUP, *PERSONS, *TIMES, *PARTS)
 """The usual headings of the columns that name samples, from the top down."""
 _HEADING = re.compile(f"(?:metadata)?({'|'.join(LEVELS)})(?:s|id|name|number|no|nr)?")
-_FIELD = re.compile(r"((?:.*[\W_])?[A-P]\d\d)[_ -]?(?:[sfF]|fld|site|field)[_ ]?\d|(.*r\d\dc\d\d)f\d")
-"""How plate readers begin the name of a field: with its well, as in ``IXM_D01_s2`` and ``r04c01f02``."""
 SAME_CLASS = 0.9
 """Share of the labels that must equal the name of their folder, for such folders to be classes."""
 
@@ -86,7 +85,7 @@ class Study:
     def _named(self) -> Iterator[tuple[str, Names]]:
         """Yield the levels of the columns and the groups, from the top down."""
         levels = {level: self.columns[level] for level in LEVELS if any(self.columns.get(level, ()))}
-        if "well" not in levels and (wells := _wells_in(self.files)):
+        if "well" not in levels and (wells := fields_by_well(self.files)):
             levels = {
                 level: wells if level == "well" else levels[level]
                 for level in LEVELS
@@ -181,17 +180,6 @@ class Study:
             if label and spelling(name) in classes:
                 fits[spelling(name) == spelling(label)] += count
         return fits[True] >= SAME_CLASS * fits.total()
-
-
-def _wells_in(files: Names) -> Names:
-    """Return the well (N,) in the name of each file, if all name one and some well has several fields."""
-    wells = {}
-    for file in set(files):
-        if not (found := _FIELD.match(basename(file))):
-            return []
-        wells[file] = found[1] or found[2]
-    has_several = len({(dirname(file), well) for file, well in wells.items()}) < len(wells)
-    return [wells[file] for file in files] if has_several else []
 
 
 def _usual_labels(pairs: Counter[tuple[str, str]]) -> dict[str, str]:

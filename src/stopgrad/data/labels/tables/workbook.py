@@ -13,8 +13,10 @@ SUFFIXES = frozenset({".xlsx", ".xlsm", ".xlsb", ".xls", ".ods"})
 _MAGIC = (b"PK\x03\x04", b"\xd0\xcf\x11\xe0")
 
 
-def read_sheets(path: Place) -> dict[str, list[Row]] | None:
+def read_sheets(path: Place, merged_across: bool = False) -> dict[str, list[Row]] | None:
     """Return the rows of each visible sheet that has any; None if the content is no workbook.
+
+    A cell that is merged over several columns counts for each of them only if ``merged_across``.
 
     Raises:
         UsageError: if the file is missing, damaged or has a password.
@@ -27,7 +29,8 @@ def read_sheets(path: Place) -> dict[str, list[Row]] | None:
         shown = [one.name for one in book.sheets_metadata if one.visible == calamine.SheetVisibleEnum.Visible]
         merges = b"opendocument" not in content[:100]  # calamine knows only those of Excel
         sheets = {
-            name: _cells(book.get_sheet_by_name(name, load_merged_cells=merges), merges) for name in shown
+            name: _cells(book.get_sheet_by_name(name, load_merged_cells=merges), merges, merged_across)
+            for name in shown
         }
     except (calamine.CalamineError, OSError, ValueError) as error:
         raise_if_machine(error, path)
@@ -35,12 +38,13 @@ def read_sheets(path: Place) -> dict[str, list[Row]] | None:
     return {name: rows for name, cells in sheets.items() if (rows := _rows(cells))}
 
 
-def _cells(sheet: Any, merges: bool) -> list[list[object]]:
+def _cells(sheet: Any, merges: bool, across: bool) -> list[list[object]]:
     """Return all cells. One that is merged over several rows, such as a patient, counts for each of them."""
     cells: list[list[object]] = sheet.to_python(skip_empty_area=False)
-    for (top, column), (bottom, _) in sheet.merged_cell_ranges if merges else ():
-        for row in cells[top + 1 : bottom + 1]:
-            row[column : column + 1] = cells[top][column : column + 1]
+    for (top, column), (bottom, last) in sheet.merged_cell_ranges if merges else ():
+        width = last + 1 - column if across else 1
+        for row in cells[top : bottom + 1]:
+            row[column : column + width] = cells[top][column : column + 1] * width
     return cells
 
 
