@@ -21,6 +21,7 @@ from .jobs._adapter import Adapter as Adapter
 from .jobs.classifying.classify import classify as classify
 from .jobs.duplicates.duplicates import duplicates as duplicates
 from .jobs.labelling.suggest import suggest as suggest
+from .jobs.profiling.profile import profile as profile
 from .jobs.searching import search as search
 from .lab.sweeps.job import sweep as sweep
 from .methods.distances import cosine as cosine

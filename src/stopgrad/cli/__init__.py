@@ -26,6 +26,7 @@ from stopgrad.cli import (
     methods,
     pretrain,
     probe,
+    profile,
     refit,
     reproduce,
     search,
@@ -47,7 +48,7 @@ app = typer.Typer(
     help=INTRODUCTION,
 )
 for command in (
-    adapt, refit, finetune, label, classify, search, duplicates, pretrain, sweep, probe, embed,
+    adapt, refit, finetune, label, classify, profile, search, duplicates, pretrain, sweep, probe, embed,
     export, compare, diagnose, selftest, methods, cite, settings, reproduce, explore,
 ):  # fmt: skip
     app.add_typer(command.app)

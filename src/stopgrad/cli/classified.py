@@ -34,6 +34,8 @@ def lines_of(result: dict[str, Any], with_shares: bool = False) -> list[str]:
     for way, comparison in result["comparisons"].items():
         if with_shares or result["report"] or comparison["differences"]:
             lines += _comparison(way, comparison)
+    if plate := result.get("plate"):
+        lines += _plate(plate, result["noun"])
     if batches := result.get("batches"):
         lines += _batches(batches)
     return lines + [f"{name:<17}{text}" for name, text in _facts(result).items()]
@@ -66,13 +68,13 @@ def _classes(classes: list[dict[str, Any]], scored_on: str | None, noun: str) ->
     for key, heading in (("share", "share of the folder"), ("recall", recall)):
         if set(cells := [one[key]["cell"] if one[key] else "?" for one in classes]) != {"?"}:
             columns.append([heading, *cells])
-    return [*_aligned(columns), *_legend(columns), ""]
+    return [*aligned(columns), *_legend(columns), ""]
 
 
 def _found(found: dict[str, Any]) -> list[str]:
     from stopgrad.report.conclusions import found_table
 
-    return ["in this table, with 95 % confidence", *_aligned(list(zip(*found_table(found), strict=True))), ""]
+    return ["in this table, with 95 % confidence", *aligned(list(zip(*found_table(found), strict=True))), ""]
 
 
 def _comparison(way: str, comparison: dict[str, Any]) -> list[str]:
@@ -81,8 +83,15 @@ def _comparison(way: str, comparison: dict[str, Any]) -> list[str]:
     head, *rows = difference_table(way, comparison)
     if len(rows) > 2 * CLASSES:
         rows = [row for row, one in zip(rows, comparison["differences"], strict=True) if one["differs"]]
-    table = _aligned(list(zip(head, *rows, strict=True))) if rows else []
+    table = aligned(list(zip(head, *rows, strict=True))) if rows else []
     return [f"compared by {way}{unit_of(comparison)}. {comparison['says']}", *table, ""]
+
+
+def _plate(figures: dict[str, Any], noun: str) -> list[str]:
+    from stopgrad.report.screen_words import share_statements
+
+    said = ((name, share_statements(figures, name, noun)) for name in figures["classes"])
+    return [line for name, own in said for line in (f"share of {name}", *(f"  {one}" for one in own), "")]
 
 
 def _legend(columns: Sequence[Sequence[str]]) -> list[str]:
@@ -92,7 +101,7 @@ def _legend(columns: Sequence[Sequence[str]]) -> list[str]:
 def _batches(figures: dict[str, Any]) -> list[str]:
     from stopgrad.report.batches import batch_table
 
-    table = [*_aligned(list(zip(*batch_table(figures), strict=True))), ""]
+    table = [*aligned(list(zip(*batch_table(figures), strict=True))), ""]
     warning = [f"warning: {figures['warning']}"] if figures["warning"] else []
     return [*(table if len(figures["each"]) <= PARTS else []), *figures["says"], *warning, ""]
 
@@ -107,7 +116,7 @@ def _counts(way: str, parts: dict[str, dict[str, int]]) -> list[str]:
         )
         return [f"the classes in {len(parts):,} {ways} fit only into the table of --counts FILE", ""]
     columns = [[name, *(f"{sizes[name]:,}" for sizes in parts.values())] for name in classes]
-    return [*_aligned([[way, *(part or "(none)" for part in parts)], *columns]), ""]
+    return [*aligned([[way, *(part or "(none)" for part in parts)], *columns]), ""]
 
 
 def _shares(shares: dict[str, Any], without: list[str], noun: str = "image") -> list[str]:
@@ -126,10 +135,10 @@ def _shares(shares: dict[str, Any], without: list[str], noun: str = "image") -> 
     names = [part or ("folder" if way == "all" else "(none)") for part in parts]
     columns.insert(0, [way, *names])
     head = f"shares{of}, with 95 % intervals. These are about your {noun}s, and no test of a difference"
-    return [head, *_aligned(columns), *_legend(columns), ""]
+    return [head, *aligned(columns), *_legend(columns), ""]
 
 
-def _aligned(columns: Sequence[Sequence[str]]) -> list[str]:
+def aligned(columns: Sequence[Sequence[str]]) -> list[str]:
     """Return the lines of a table, with the first column aligned left and the others right."""
     widths = [max(map(len, column)) for column in columns]
     return [

@@ -8,15 +8,19 @@ import typer
 from stopgrad.cli.classified import lines_of
 from stopgrad.cli.options import (
     Batch,
+    Control,
     DataSets,
     Device,
     Folder,
     Measurements,
     Objects,
+    Plate,
+    Positive,
     Question,
     Run,
     Surroundings,
     Tile,
+    Treatment,
     Without,
     with_sets,
 )
@@ -91,6 +95,10 @@ def classify(
     all_classes: Annotated[
         bool, typer.Option("--all-classes", help="Count the classes that the labelling page leaves out, too.")
     ] = False,
+    plate: Plate = None,
+    control: Control = None,
+    positive: Positive = None,
+    treatment: Treatment = None,
 ) -> None:
     """Give every image a class, and estimate the accuracy.
 
@@ -115,7 +123,8 @@ def classify(
             run, out, images, labels=first, classifier=classifier, onnx=onnx, counts=counts, device=device,
             exact=exact, batch=batch, align=align, without=[] if all_classes else without or None,
             report=report, folders=folders, link=link, sums=members or None, second=second,
-            surroundings=surroundings, measurements=measurements, question=question,
+            surroundings=surroundings, measurements=measurements, question=question, plate=plate,
+            control=control, positive=positive, treatment=treatment,
         )  # fmt: skip
     show(
         result,

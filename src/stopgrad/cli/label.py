@@ -9,14 +9,18 @@ from stopgrad._utils.paths import NO_RUN_NOR_IMAGES, must_exist
 from stopgrad.cli.classified import about_table
 from stopgrad.cli.options import (
     PORT,
+    Control,
     DataSets,
     Device,
     Folder,
     Measurements,
     Objects,
+    Plate,
+    Positive,
     Question,
     Surroundings,
     Tile,
+    Treatment,
     Without,
     with_sets,
 )
@@ -110,6 +114,10 @@ def label(
             metavar="NAME", help="Name under which the page saves answers. Default: your account's."
         ),
     ] = None,
+    plate: Plate = None,
+    control: Control = None,
+    positive: Positive = None,
+    treatment: Treatment = None,
 ) -> None:
     """Label a few well-chosen images in the browser.
 
@@ -121,6 +129,7 @@ def label(
     shared: dict[str, Any] = {"labels": labels, "device": device, "time": time, "weights": weights}
     shared |= {"classifier": classifier, "accuracy": accuracy, "find": find or ()}
     shared |= {"surroundings": surroundings, "measurements": measurements, "question": question}
+    shared |= {"plate": plate, "control": control, "positive": positive, "treatment": treatment}
     names_table = out is not None and out.suffix.lower() == ".csv"
     if suggest is None and not names_table and not (random or directed or by or without):
         with at_work(quiet):  # it also spares the page long pauses for garbage collection

@@ -52,6 +52,30 @@ Measurements = Annotated[
         metavar="TABLE", help="Your own measurements of the objects, by file and object. A run keeps it."
     ),
 ]
+Plate = Annotated[
+    str | None,
+    typer.Option(
+        metavar="MAP", help="Plate map: a row for each well, or a grid for each variable. A run keeps it."
+    ),
+]
+Control = Annotated[
+    list[str] | None,
+    typer.Option(
+        metavar="[COLUMN=]VALUE",
+        help="What marks the untreated wells in the plate map. Default: a usual word, such as DMSO.",
+    ),
+]
+Positive = Annotated[
+    list[str] | None,
+    typer.Option(metavar="[COLUMN=]VALUE", help="What marks the positive controls in the plate map."),
+]
+Treatment = Annotated[
+    list[str] | None,
+    typer.Option(
+        metavar="COLUMN",
+        help="Column of the plate map in which replicates agree. Repeatable. Default: all that matter.",
+    ),
+]
 Question = Annotated[
     str | None,
     typer.Option(

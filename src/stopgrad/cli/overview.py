@@ -17,7 +17,7 @@ A run, such as runs/first, is a folder with an encoder for your images. Most com
 """
 
 GROUPS = {
-    "Classify": ("label", "classify", "finetune"),
+    "Classify": ("label", "classify", "finetune", "profile"),
     "Vectors": ("adapt", "refit", "search", "duplicates", "embed", "export"),
     "Train": ("pretrain", "sweep", "diagnose", "compare", "probe", "methods", "settings", "selftest"),
     "Research": ("theory", "reproduce", "explore", "cite"),

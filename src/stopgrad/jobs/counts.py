@@ -8,10 +8,12 @@ from typing import Any
 
 from stopgrad._utils.order import natural
 from stopgrad.classifiers.checking import Recall
+from stopgrad.classifiers.labels import Ints
 from stopgrad.classifiers.sample_shares import SampleFigures
 from stopgrad.data.labels.samples import LEVELS, Study
 from stopgrad.data.usual_names import composed
 from stopgrad.jobs.images import EmbeddedImages
+from stopgrad.jobs.plates import Plate
 from stopgrad.labels.known import KnownLabels
 from stopgrad.labels.tracking.choices import Choices
 
@@ -33,11 +35,13 @@ def main_way(ways: Mapping[str, Collection[str]]) -> str:
 
 
 def samples_of(
-    embedded: EmbeddedImages, known: KnownLabels | None, classes: Collection[str] = ()
-) -> dict[str, list[str]]:
+    embedded: EmbeddedImages, known: KnownLabels | None, classes: Collection[str] = (),
+    plate: Plate | None = None,
+) -> dict[str, list[str]]:  # fmt: skip
     """Name the sample of each image, in each way that divides the images into two parts or more.
 
-    A saved classifier has nothing ``known`` about the images, only its ``classes``.
+    A saved classifier has nothing ``known`` about the images, only its ``classes``. By default, the
+    ``plate`` is that of the images.
     """
     source, files = embedded.source, embedded.positions.get("file") or embedded.ids
     folder, rows = source.folder, embedded.rows.tolist()
@@ -67,7 +71,10 @@ def samples_of(
             folder.column(of_run.batch_column) if of_run.batch_column else folder.batches_in_paths(of_run)
         )
         study = replace(study, batches=column(batches))
-    return study.divisions()
+    if (plate := plate or source.plate()) is None:
+        return study.divisions()
+    ways = study.divisions() | plate.samples(embedded.rows, CONDITION)
+    return {way: names for way, names in ways.items() if len(set(names)) > 1}
 
 
 def with_conditions(ways: dict[str, list[str]], choices: Choices) -> dict[str, list[str]]:
@@ -132,3 +139,15 @@ def found_columns(
         "found_at_least": [one and math.floor(one["at_least"] * 1e6 + 1e-6) / 1e6 for one in rows],
         "missing_at_most": [one and one["missing"] for one in rows],
     }
+
+
+def plate_columns(
+    table: Mapping[str, Sequence[Any]], plate: Plate, ways: Mapping[str, Sequence[str]], rows: Ints
+) -> dict[str, list[Any]]:
+    """Return what a plate map adds to the `count_columns`: the cells that all wells of a sample share."""
+    wells = defaultdict[tuple[str, str], set[int]](set)
+    for way, names in ways.items():
+        for name, well in set(zip(names, plate.wells[rows].tolist(), strict=True)):
+            wells[way, name].add(well)
+    samples = [wells[key] for key in zip(table["by"], table["name"], strict=True)]
+    return plate.shared_columns(samples, list(table))

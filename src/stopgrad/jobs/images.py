@@ -22,6 +22,7 @@ from stopgrad.embedding.images import ImageSet
 from stopgrad.embedding.on_demand import FullVectors
 from stopgrad.errors import UsageError
 from stopgrad.jobs.inputs import Data, Inputs, data_changes, data_settings
+from stopgrad.jobs.plates import NO_PLATE, Plate, open_plate
 from stopgrad.labels.folder import Folder
 from stopgrad.labels.places import are_own, suffix_of
 from stopgrad.labels.record import Record
@@ -77,7 +78,7 @@ class ImageSource:
     @property
     def home(self) -> Inputs:
         """The inputs that name the run's own images and labels."""
-        return replace(self.inputs, data={}, labels=None)
+        return replace(self.inputs, data={}, labels=None, plate=NO_PLATE)
 
     def warnings(self, advice: str = "adapt again, with another --out") -> list[str]:
         """Return a warning if the run was adapted without some default networks."""
@@ -94,6 +95,11 @@ class ImageSource:
     def suffix(self) -> str:
         """What the run's files for these images have in their names, since folders often share file names."""
         return suffix_of(self.settings, self.own)
+
+    def plate(self) -> Plate | None:
+        """Return the plate map of the images, as its file is now, if they have one."""
+        run = self.loaded.folder.path
+        return open_plate(self.inputs.plate, run, self.suffix, self.images.part, self.folder)
 
     def embedded(self, cache: VectorCache | None = None, title: str = "Embedding") -> "EmbeddedImages":
         """Compute the missing vectors, by default full ones; `UsageError` if no image can be read."""

@@ -22,6 +22,7 @@ from stopgrad.data.sources import DataSettings
 from stopgrad.data.sources.in_memory import ImagesLike, as_data, is_settings, labels_in_order
 from stopgrad.errors import UsageError, first_line
 from stopgrad.jobs.describing.wishes import NO_WISHES, Wishes
+from stopgrad.jobs.plates import NO_PLATE, PlateRequest
 from stopgrad.labels.defaults import is_copy
 from stopgrad.labels.derived import with_present_labels
 from stopgrad.labels.record import Record
@@ -60,6 +61,7 @@ class Inputs:
         exact: whether all images must pass the full encoder.
         load: returns the run with its encoder, and reads its files only the first time.
         wishes: what the user has said about the description of objects.
+        plate: what the user has said about a plate map.
     """
 
     run: Path
@@ -70,6 +72,7 @@ class Inputs:
     exact: bool
     load: Callable[[], LoadedRun]
     wishes: Wishes = NO_WISHES
+    plate: PlateRequest = NO_PLATE
 
     @classmethod
     def open(

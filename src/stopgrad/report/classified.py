@@ -162,7 +162,7 @@ def _statements(result: JsonObject) -> dict[str, str]:
 def _classes(content: Content) -> str:
     sheets = "".join(
         f'<div class="contact"><h3>{_named(content, sheet.title)} <small>{escape(sheet.size)}</small></h3>'
-        + "".join(_row(heading, pictures) for heading, pictures in sheet.rows.items() if pictures)
+        + "".join(picture_row(heading, pictures) for heading, pictures in sheet.rows.items() if pictures)
         + "</div>"
         for sheet in content.sheets
     )
@@ -180,7 +180,7 @@ def _named(content: Content, name: str) -> str:
     return (f'<i class="swatch" style="background:{colour}"></i>' if colour else "") + escape(name)
 
 
-def _row(heading: str, pictures: Sequence[Picture]) -> str:
+def picture_row(heading: str, pictures: Sequence[Picture]) -> str:
     cells = "".join(
         f'<div><img src="data:image/jpeg;base64,{base64.b64encode(one.jpeg).decode()}" '
         f'alt="{escape(one.name)}" title="{escape(one.name)}">{escape(one.caption)}</div>'

@@ -6,10 +6,10 @@ is expected at its place, and must not rest on one well.
 Shapes: W wells, D width of the profiles, n wells of one test.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
-from typing import NamedTuple, TypedDict
+from typing import NamedTuple, TypedDict, TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
@@ -29,8 +29,8 @@ FEW = 0.5
 EXPLAINS = 0.25
 """From this share of a difference on, the position is named as a cause."""
 HIT, CANDIDATE, POSITION, SAME = "hit", "candidate", "position", "no difference shown"
-FEW_CONTROLS, SPARSE = "too few controls", "sparse"
-VERDICTS = (HIT, CANDIDATE, POSITION, SPARSE, FEW_CONTROLS, SAME)
+FEW_CONTROLS, SPARSE, WITHIN_ERRORS = "too few controls", "sparse", "within the classifier's errors"
+VERDICTS = (HIT, CANDIDATE, POSITION, SPARSE, WITHIN_ERRORS, FEW_CONTROLS, SAME)
 
 
 class Tested(TypedDict):
@@ -58,6 +58,9 @@ class Tested(TypedDict):
     mean_average_precision: float | None
     position: str
     explained: float | None
+
+
+Row = TypeVar("Row", bound=Tested)
 
 
 class _Test(NamedTuple):
@@ -151,7 +154,7 @@ class Screen:
         for row in rows.values():
             if row["verdict"] in (SAME, FEW_CONTROLS) and row["of_controls"] < FEW:
                 row["verdict"] = SPARSE
-        return sorted(rows.values(), key=lambda row: (VERDICTS.index(row["verdict"]), -(row["distance"] or 0)))
+        return in_order(rows.values())
 
     def _described(self, name: str) -> Tested:
         every, wells = self.replicates[name], self.usable(name)
@@ -233,6 +236,11 @@ class Screen:
             return CAUSES[shares.argmax()], explained
         doubts = np.sum([doubts for _, doubts in each], 0)
         return CAUSES[doubts.argmax()] if verdict == POSITION else "", explained
+
+
+def in_order(rows: Iterable[Row]) -> list[Row]:
+    """Sort treatments by their verdicts, and then by their distances."""
+    return sorted(rows, key=lambda row: (VERDICTS.index(row["verdict"]), -(row["distance"] or 0)))
 
 
 def adjusted(p_values: Sequence[float]) -> Floats:

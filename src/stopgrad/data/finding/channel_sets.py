@@ -3,6 +3,7 @@
 import copy
 import re
 from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from itertools import islice
 
@@ -25,7 +26,7 @@ _NAMES = (
     r"brightfield|bf|dic|phase|(?:t1ce|t1|t2|flair)(?=\.nii)",
 )
 _CHANNEL = re.compile(
-    rf"(?:^|(?<=[ _.-]))(?:{'|'.join(_NAMES)})(?=[ ._-]|sk\d)",
+    rf"(?:^|(?<=[ _.-]))(?:{'|'.join(_NAMES)})(?=[ ._-]|sk\d)|(?<=\df\d\d)d\d(?=\.)",
     re.IGNORECASE,
 )
 _PREVIEW = re.compile(r"_thumb[^_/]*$", re.IGNORECASE)
@@ -34,8 +35,8 @@ _FOLDERS, _FILES = 20, 200
 """So many folders, and files in each, are searched for channels."""
 
 
-def suggested_channels(tree: Tree) -> list[str]:
-    """Return a note if most files of a folder seem to be channels, as on a plate."""
+def usual_channels(tree: Mapping[str, Iterable[str]]) -> dict[str, str]:
+    """Return the files of one image by their channels, if most files of a folder seem to be channels."""
     for names in islice(tree.values(), _FOLDERS):
         pictures, first = defaultdict[tuple[str, str], dict[str, str]](dict), list(islice(names, _FILES))
         for name, plain in zip(first, map(without_identifier, first), strict=True):
@@ -45,11 +46,18 @@ def suggested_channels(tree: Tree) -> list[str]:
         if 2 * sum(map(len, sets)) > len(first):
             files = max(sets, key=len)
             channels = sorted(files, key=lambda one: (*_COLOURS, one.lower()).index(one.lower()))
-            return [
-                f"read as separate images: {some(files.values())}; if they are the channels of one, add "
-                f"--set data.channel_files={','.join(channels)}"
-            ]
-    return []
+            return {channel: files[channel] for channel in channels}
+    return {}
+
+
+def suggested_channels(tree: Tree) -> list[str]:
+    """Return a note if a folder has `usual_channels`."""
+    if not (files := usual_channels(tree)):
+        return []
+    return [
+        f"read as separate images: {some(sorted(files.values()))}; if they are the channels of one, add "
+        f"--set data.channel_files={','.join(files)}"
+    ]
 
 
 def with_joined_channels(index: FolderIndex, settings: DataSettings) -> FolderIndex:

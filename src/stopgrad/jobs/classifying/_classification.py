@@ -12,12 +12,15 @@ from stopgrad.jobs.counts import samples_of, with_conditions
 from stopgrad.jobs.fitting import DOUBTFUL, FIGURES, UNFAMILIAR, UNREADABLE, UNSURE, Predictions, figure_notes
 from stopgrad.jobs.images import EmbeddedImages
 from stopgrad.jobs.model_metadata import ModelMetadata
+from stopgrad.jobs.plates import Plate
 from stopgrad.labels.known import KnownLabels
 from stopgrad.labels.tracking.choices import Choices
 from stopgrad.report.colours import colours_of
 from stopgrad.stored.run import Run
 
 DISPUTED = "disputed"
+RESERVED = ("class", "value", "group", "file", "object", "asked")
+"""The table may lack these columns, but whoever reads it gives them a meaning."""
 
 
 @dataclass
@@ -47,9 +50,14 @@ class Classification:
         return colours_of(self.predictions.model.classes, self.metadata.order)
 
     @cached_property
+    def plate(self) -> Plate | None:
+        """The plate map of the images, if any."""
+        return self.embedded.source.plate()
+
+    @cached_property
     def samples(self) -> dict[str, list[str]]:
         """The sample of each image, in each way that divides them."""
-        ways = samples_of(self.embedded, self.known, self.predictions.model.classes)
+        ways = samples_of(self.embedded, self.known, self.predictions.model.classes, self.plate)
         return with_conditions(ways, self.choices)
 
     @cached_property
@@ -68,6 +76,8 @@ class Classification:
             names = [name or "" for name in self.known.group_names or ()]
             if (paths := self.samples.get("group", names)) != names:
                 table["group_path"] = [path or None for path in paths]
+        if self.plate is not None:
+            table |= self.plate.columns(self.plate.wells[self.embedded.rows].tolist(), [*table, *RESERVED])
         return map_columns_last(table)
 
     @cached_property
@@ -98,6 +108,7 @@ class Classification:
             "shift": None,
             "aligned": False,
             "confusions": [],
+            "plate": None,
             **predictions.figures,
             "unfamiliar": flags[UNFAMILIAR],
             "doubtful": flags[DOUBTFUL],
@@ -109,7 +120,7 @@ class Classification:
     @property
     def caveats(self) -> list[str]:
         """The notes on what the figures mean. They name no file."""
-        return [*self._about_figures(), *self._about_finetuning()]
+        return [*self._about_figures(), *self._about_finetuning(), *(self.plate.notes if self.plate else ())]
 
     @cached_property
     def _run(self) -> Run:

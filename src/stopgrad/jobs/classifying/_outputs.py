@@ -25,7 +25,7 @@ from stopgrad.jobs.classifying.class_folders import ClassFolders
 from stopgrad.jobs.classifying.class_maps import draw_scenes
 from stopgrad.jobs.classifying.map_folder import LAYERS, TABLES, MapFolder
 from stopgrad.jobs.classifying.result_files import ResultFiles, result_files
-from stopgrad.jobs.counts import count_columns, found_columns
+from stopgrad.jobs.counts import count_columns, found_columns, plate_columns
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.tables import check_result, write_table
 from stopgrad.report.page import write_page
@@ -204,9 +204,10 @@ def _write_counts(result: Classification, place: Place, files: ResultFiles) -> N
     if "class" in result.table:
         figures = result.predictions.figures
         columns = count_columns(figures["counts"], figures["shares"], result.table["class"], figures["sums"])
-        files.write(
-            place, partial(write_table, columns=columns | found_columns(columns, figures.get("found")))
-        )
+        columns |= found_columns(columns, figures.get("found"))
+        if result.plate is not None:
+            columns |= plate_columns(columns, result.plate, result.samples, result.embedded.rows)
+        files.write(place, partial(write_table, columns=columns))
     else:
         result.notes.append(f"{place} was not written: measurements have no classes to count")
 

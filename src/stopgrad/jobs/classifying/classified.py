@@ -9,6 +9,7 @@ from stopgrad.classifiers.trust import ClassFigures, Confusion, Estimate
 from stopgrad.jobs.classifying._conditions import Comparison
 from stopgrad.jobs.classifying._shift import ShiftFigures
 from stopgrad.jobs.counts import Counts, Shares
+from stopgrad.screening.shares import PlateFigures
 
 
 class Classified(TableResult):
@@ -46,6 +47,9 @@ class Classified(TableResult):
     """The classes of each sum. ``counts`` and ``shares`` list the sums after the classes."""
     comparisons: dict[str, Comparison]
     """For conditions, such as "arm": their ``samples``, the ``differences``, and what that ``says``."""
+    plate: PlateFigures | None
+    """With a plate map: for each of the ``classes`` its ``shares`` in the ``wells``, ``z_prime``, the
+    ``tested`` treatments, and the ``curves`` of doses."""
     found: dict[str, Recall] | None
     """With an audit, for each class and sum: the share found ``at_least``, and the most ``missing``."""
     new_samples: dict[str, Any] | None

@@ -1,7 +1,9 @@
 """`stopgrad classify`: a class, or a measurement, for every image."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 from torch import nn
 
@@ -18,6 +20,7 @@ from stopgrad.jobs.classifying.classified import Classified
 from stopgrad.jobs.classifying.shares import Sums, add_shares
 from stopgrad.jobs.inputs import Data, Inputs, data_changes, job
 from stopgrad.stored.links import real
+from stopgrad.jobs.plates import PlateRequest, Values
 
 
 @job()
@@ -30,7 +33,8 @@ def classify(
     folders: str | Path | None = None, link: bool = False, objects: str | Path | None = None,
     sums: Sums = None, second: str | Path | Sequence[str | Path] = (),
     surroundings: str | bool | None = None, measurements: str | Path | None = None,
-    question: str | None = None,
+    question: str | None = None, plate: Any = None, control: Values = None, positive: Values = None,
+    treatment: Values = None,
 ) -> Classified:  # fmt: skip
     """Give every image a class, from however few labels. Measurements get a regression.
 
@@ -75,6 +79,8 @@ def classify(
         second: the table of another person, or several. Images on which it disagrees with the labels are
             listed, and get the flag "disputed".
         question: the column of labels, if the table has several. Each has a classifier of its own.
+        plate, control, positive, treatment: a plate map and its controls, as for `profile`. The result then
+            has the hits by each class's share, Z' and the EC50. The run keeps them; "none" forgets the map.
 
     Returns:
         The figures, such as ``accuracy`` and ``classes``, and the ``table`` with a row for each image.
@@ -90,8 +96,11 @@ def classify(
         changes = data_changes(data, tile=tile, objects=objects, batch=batch, label=question)
         given, may_change = Path(run), classifier is None or str(classifier) == NONE
 
+        request = PlateRequest.of(plate, control, positive, treatment)
+
         def opened(run: Path) -> Inputs:
             inputs = Inputs.open(run, changes, labels, device, model=model, exact=exact, lazily=True)
+            inputs = replace(inputs, plate=request)
             return inputs.with_wishes(surroundings, measurements, exports=onnx is not None)
 
         if not may_change and real(Path(str(classifier))) == real(given):  # it stands for the run's labels

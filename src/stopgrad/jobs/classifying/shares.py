@@ -30,6 +30,7 @@ from stopgrad.jobs.classifying._conditions import comparisons
 from stopgrad.jobs.counts import ALL, CONDITION, Counts, Shares, count_parts, main_way
 from stopgrad.jobs.fitting import UNFAMILIAR, Predictions
 from stopgrad.labels.known import KnownLabels
+from stopgrad.screening.shares import plate_figures
 
 Sums = Mapping[str, str | Sequence[str]] | None
 Parts = tuple[str, ...]
@@ -87,11 +88,16 @@ def add_shares(
         for one in figures["classes"]:  # the samples may have narrowed it
             whole = shares[ALL][""]["classes"][one["name"]]
             one["share"] = share_of(Interval(whole["share"], whole["low"], whole["high"]))
-    if len(shares) == len(ways):
+    if (plate := result.plate) is not None and "well" in ways:
+        names = [name for name in (*members, *classes) if name not in without]
+        is_counted = np.array([name not in without for name in column])
+        images = plate.wells[result.embedded.rows][is_counted]
+        of_wells = shares_in(tuple(ways["well"]))
+        figures["plate"] = plate_figures(plate.design, of_wells, images, names, len(names) - len(members) == 2)
+    if len(shares) == len(ways) and (not figures.get("plate", {}).get("has_controls") or chosen.conditions):
         batch = result.embedded.source.settings.batch_column or ""
-        is_counted = [name not in without for name in column]
         figures["comparisons"] = comparisons(
-            result.samples, is_counted, classes, lambda one: shares_in(tuple(one)), batch
+            result.samples, [name not in without for name in column], classes, lambda one: shares_in(tuple(one)), batch
         )
     if predictions.checking is not None:
         figures["found"] = predictions.checking.found(members)

@@ -7,7 +7,7 @@ from unicodedata import east_asian_width
 
 import numpy as np
 
-from stopgrad.report.figures.style import GREY, Figure, Z, empty_figure, escaped
+from stopgrad.report.figures.style import GREY, Figure, Z, empty_figure, escaped, saved_as
 
 NAMED, LETTERS = 60, 24
 """Most samples whose names all fit an axis, and most letters of such a name."""
@@ -100,7 +100,7 @@ def _panels(
     figure = empty_figure("", "", height)
     figure.add_traces(traces)
     margin = {"l": 56, "r": 14, "t": 0, "b": 0}
-    figure.update_layout(axes, annotations=titles, margin=margin, **_plain("shares"))
+    figure.update_layout(axes, annotations=titles, margin=margin, **saved_as("shares"))
     return figure
 
 
@@ -112,13 +112,8 @@ def value_boxes(samples: Mapping[str, Sequence[float]], title: str) -> Figure:
     figure.add_trace(
         {"type": "box", "x": list(range(len(samples))), "name": "", "marker": {"color": Z}, **box}
     )
-    figure.update_layout(xaxis=_sample_axis(list(samples)) | {"automargin": True}, **_plain("values"))
+    figure.update_layout(xaxis=_sample_axis(list(samples)) | {"automargin": True}, **saved_as("values"))
     return figure
-
-
-def _plain(name: str) -> dict[str, Any]:
-    saved = {"format": "svg", "filename": name}
-    return {"showlegend": False, "hovermode": "closest", "meta": {"saved": saved}}
 
 
 def _sample_axis(names: Sequence[str]) -> dict[str, Any]:

@@ -37,6 +37,12 @@ def empty_figure(x: str, y: str, height: int = 330) -> Figure:
     return graph_objects.Figure(layout=layout)
 
 
+def saved_as(name: str) -> dict[str, Any]:
+    """Return the layout of a figure without a legend, whose camera button saves NAME.svg."""
+    saved = {"format": "svg", "filename": name}
+    return {"showlegend": False, "hovermode": "closest", "meta": {"saved": saved}}
+
+
 def titled_axis(title: str) -> dict[str, Any]:
     """Return the layout of an axis with a title."""
     return {

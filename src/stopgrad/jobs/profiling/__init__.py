@@ -1,0 +1,1 @@
+"""`stopgrad profile`: from a plate to its hits, without labels."""
