@@ -29,7 +29,7 @@ LAYERS = (
     ("starting_weights",),
     ("evaluation",),
     ("runs",),
-    ("embedding", "report", "theory", "classifiers"),
+    ("embedding", "report", "theory", "classifiers", "screening"),
     ("labels",),
     ("training", "adaptation", "postmortem"),
     ("jobs",),

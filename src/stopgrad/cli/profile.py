@@ -8,7 +8,18 @@ import typer
 
 from stopgrad._utils.paths import NO_RUN_NOR_IMAGES, must_exist
 from stopgrad.cli.classified import aligned
-from stopgrad.cli.options import Control, DataSets, Device, Folder, Objects, Plate, Positive, Tile, Treatment, with_sets
+from stopgrad.cli.options import (
+    Control,
+    DataSets,
+    Device,
+    Folder,
+    Objects,
+    Plate,
+    Positive,
+    Tile,
+    Treatment,
+    with_sets,
+)
 from stopgrad.cli.output import Json, Quiet, at_work, remarks, show
 from stopgrad.cli.paths import check_paths
 
@@ -31,8 +42,8 @@ def profile(
     out: Annotated[
         Path | None,
         typer.Option(
-            help="Where to write the result. The profiles (.csv, .parquet); the hits and the report go beside "
-            "them. Default: IMAGES-profiles.csv."
+            help="Where to write the result. The profiles (.csv, .parquet); the hits and the report go "
+            "beside them. Default: IMAGES-profiles.csv."
         ),
     ] = None,
     data: Folder = None,
@@ -63,8 +74,8 @@ def profile(
         from stopgrad.jobs.profiling.profile import profile as job
 
         result = job(
-            images, out, with_sets(data, sets, tile, objects), plate=plate, control=control, positive=positive,
-            treatment=treatment, device=device, time=time, weights=weights,
+            images, out, with_sets(data, sets, tile, objects), plate=plate, control=control,
+            positive=positive, treatment=treatment, device=device, time=time, weights=weights,
         )  # fmt: skip
     show(result, as_json, _lines(result) + remarks(result))
 
@@ -72,7 +83,8 @@ def profile(
 def _lines(result: dict[str, Any]) -> list[str]:
     from stopgrad.report.screen_words import QUIET, treatment_table
 
-    lines = [f"{result['images']:,} {result['noun']}s in {result['wells']:,} wells, of which {result['controls']:,} are controls", ""]
+    what = f"{result['images']:,} {result['noun']}s in {result['wells']:,} wells"
+    lines = [f"{what}, of which {result['controls']:,} are controls", ""]
     if listed := [one for one in result["tested"] if one["verdict"] not in QUIET][:LISTED]:
         lines += [*aligned(list(zip(*treatment_table(listed, result["noun"]), strict=True))), ""]
     facts = {"replicates by": ", ".join(result["treatment"]), "profiles": result["out"]}

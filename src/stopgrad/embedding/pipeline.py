@@ -29,12 +29,16 @@ from stopgrad.runs.processes import ONE_PROCESS, found_once, of_all, on_first, p
 if TYPE_CHECKING:
     from stopgrad.runs.fabric import Fabric
 
+MoreColumns = Callable[[list[str], list[str]], dict[str, list[str | None]]]
+
 
 def run(
     loaded: LoadedRun, find: Callable[[], ImageSet], out: Place | None, fabric: "Fabric | None", name: str,
-    options: Options, thumbnails: bool = False,
+    options: Options, thumbnails: bool = False, more: MoreColumns | None = None,
 ) -> Embedding:  # fmt: skip
     """Do `embed` for the run ``name`` and the images that ``find`` returns. Without ``out``, write nothing.
+
+    ``more`` returns further columns of text for some ids, with other headings than the given ones.
 
     Raises:
         UsageError: if no image can be read, ``out`` cannot be written, or the processes see different input.
@@ -59,7 +63,7 @@ def run(
             on_first(fabric, partial(export.import_into, cache))
         cache.complete(np.arange(len(images.part)))
         with phase("Writing the file", kept=False):
-            counts = on_first(fabric, partial(_write, images, cache, export, thumbnails))
+            counts = on_first(fabric, partial(_write, images, cache, export, thumbnails, more))
     about = {"run": name, "out": str(out), "layer": options.layer}
     return Embedding(about | counts, out) if fabric.is_global_zero else Embedding({})
 
@@ -107,9 +111,17 @@ def _check_same(same: bool) -> None:
         raise UsageError("embed: the processes see different images or weights; give all the same files")
 
 
-def _write(images: ImageSet, cache: VectorCache, export: VectorExport, thumbnails: bool) -> dict[str, Any]:
+def _write(
+    images: ImageSet, cache: VectorCache, export: VectorExport, thumbnails: bool, more: MoreColumns | None
+) -> dict[str, Any]:
     rows, counts = _counted(images, cache)
-    width, backup = export.write(cache, rows, images.rows(rows, thumbnails))
+    about = images.rows(rows, thumbnails)
+    if more is not None:
+        taken = ["id", "vector", "label", "class", "split", "image", *(known := about.positions or {})]
+        texts = more([*map(about.id, range(about.length))], taken)
+        added = {name: np.array([cell or "" for cell in cells], object) for name, cells in texts.items()}
+        about = about._replace(positions={**known, **added} or None)
+    width, backup = export.write(cache, rows, about)
     cache.store.evict()
     return counts | {"width": width, "backup": backup}
 

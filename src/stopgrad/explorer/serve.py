@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from stopgrad.adaptation.request import Names
     from stopgrad.data.labels.in_memory.arrays import LabelsLike
     from stopgrad.jobs.inputs import Data
+    from stopgrad.jobs.plates import Values
     from stopgrad.label_page.api import LabelPage
     from stopgrad.server.access import Access
 
@@ -122,6 +123,8 @@ def label(
     find: "str | Sequence[str]" = (),
     surroundings: str | bool | None = None, measurements: str | Path | None = None,
     person: str | None = None, question: str | None = None,
+    plate: str | Path | None = None, control: "Values" = None, positive: "Values" = None,
+    treatment: "Values" = None,
 ) -> LabelServer | None:  # fmt: skip
     """Serve the page for labelling on this machine. Most images are embedded while you label.
 
@@ -150,6 +153,7 @@ def label(
         find: a class, or several that count together. ``accuracy`` is then the percent of them to find.
         person: the name under which the answers are saved; by default that of your account.
         question: the column to label, which is added unless the table has it; by default ``label``.
+        plate, control, positive, treatment: a plate map and its controls, as for `profile`.
 
     Examples:
         >>> page = sg.label("runs/first", labels="labels.csv", block=False)  # doctest: +SKIP
@@ -163,6 +167,7 @@ def label(
                 from stopgrad.explorer.app import create_app
                 from stopgrad.jobs.inputs import with_objects
                 from stopgrad.jobs.labelling.commands import described, warnings
+                from stopgrad.jobs.plates import PlateRequest
                 from stopgrad.label_page.device_lock import DEVICE
                 from stopgrad.label_page.opening import open_page
             audit = Audit.for_goal(accuracy, find)
@@ -180,6 +185,7 @@ def label(
                     wishes=(surroundings, measurements),
                     person=person,
                     question=question,
+                    plate=PlateRequest.of(plate, control, positive, treatment),
                 )
             if audit is not None:
                 page.work.checker.aim_at(audit.accuracy, audit.find)

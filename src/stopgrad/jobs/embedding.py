@@ -19,7 +19,9 @@ from stopgrad.embedding.images import ImageSet, PartName
 from stopgrad.embedding.samples import embed_samples
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.vectors import check_suffix
+from stopgrad.jobs.images import columns_of_map
 from stopgrad.jobs.inputs import Data, Inputs, job, takes_samples, with_labels
+from stopgrad.jobs.plates import kept_plates
 from stopgrad.runs.loading import Layer
 from stopgrad.runs.processes import connect, has_peers
 
@@ -103,7 +105,13 @@ def embed(
         )
         with display(not quiet):
             find = partial(ImageSet.to_embed, inputs.settings, "name" in inputs.data, part)
-            return embedding.run(inputs.loaded, find, path, fabric, str(run), options, thumbnails)
+            is_table = path is not None and path.suffix.lower() == ".parquet"
+            more = (
+                partial(columns_of_map, inputs)
+                if is_table and kept_plates(inputs.loaded.folder.path)
+                else None
+            )
+            return embedding.run(inputs.loaded, find, path, fabric, str(run), options, thumbnails, more)
 
 
 def _output(out: str | Path | None, thumbnails: bool) -> Place | None:

@@ -1,6 +1,6 @@
 """All images of a folder with their vectors, which the run keeps so that each is computed once."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -22,7 +22,7 @@ from stopgrad.embedding.images import ImageSet
 from stopgrad.embedding.on_demand import FullVectors
 from stopgrad.errors import UsageError
 from stopgrad.jobs.inputs import Data, Inputs, data_changes, data_settings
-from stopgrad.jobs.plates import NO_PLATE, Plate, open_plate
+from stopgrad.jobs.plates import NO_PLATE, Plate, kept_plates, open_plate
 from stopgrad.labels.folder import Folder
 from stopgrad.labels.places import are_own, suffix_of
 from stopgrad.labels.record import Record
@@ -109,6 +109,16 @@ class ImageSource:
         cache = cache or FullVectors(self.loaded, self.images.part)
         rows, vectors, counts = pipeline.of_all_images(self.images, cache, title)
         return EmbeddedImages(self, [ids[row] for row in rows], vectors, rows, counts)
+
+
+def columns_of_map(inputs: Inputs, ids: Sequence[str], taken: Sequence[str]) -> dict[str, list[str | None]]:
+    """Return the `Plate.columns` of some images, if the run has kept a plate map for them."""
+    if not kept_plates(inputs.loaded.folder.path):
+        return {}
+    if (plate := (source := ImageSource.unlabelled(inputs)).plate()) is None:
+        return {}
+    wells = dict(zip(source.images.part.ids, plate.wells.tolist(), strict=True))
+    return plate.columns([wells.get(name, -1) for name in ids], taken)
 
 
 def all_images(loaded: LoadedRun, data: Data) -> tuple[DataSettings, ImageSet]:

@@ -36,13 +36,17 @@ def treatment_sheets(
     shown, chosen = standing_out(tested)[:SHEETS], []
     for name in (one["treatment"] for one in shown):
         sides = {"treated": (own := screen.usable(name)), "controls": screen.controls_of(own)}
-        chosen.append({side: choose(name, np.flatnonzero(np.isin(wells, of))).tolist() for side, of in sides.items()})
+        chosen.append(
+            {side: choose(name, np.flatnonzero(np.isin(wells, of))).tolist() for side, of in sides.items()}
+        )
     wanted = sorted({row for own in chosen for rows in own.values() for row in rows})
     jpegs = dict(zip(wanted, small_jpegs(embedded.part, wanted, SIDE, display), strict=True))
 
     def pictures(rows: list[int]) -> list[Picture]:
         return [
-            Picture(jpeg, embedded.ids[row], captions[row] if captions else "") for row in rows if (jpeg := jpegs[row])
+            Picture(jpeg, embedded.ids[row], captions[row] if captions else "")
+            for row in rows
+            if (jpeg := jpegs[row])
         ]
 
     return [
@@ -52,7 +56,7 @@ def treatment_sheets(
 
 
 def about_images(source: ImageSource) -> str:
-    """Say which channels were read in which range, and where the objects came from; "" for plain photographs."""
+    """Say which channels were read in which range, and where any objects came from."""
     part, said = source.images.part, []
     display, reading = display_of(source), part.reading
     if not display.is_plain or (reading and reading.channel_files):
@@ -64,7 +68,9 @@ def about_images(source: ImageSource) -> str:
         spans = ", ".join(f"{low:g} to {high:g}" for low, high in (one.span for one in display.channels))
         said.append(f"Intensities were scaled to 8 bits from one range for all images ({spans}).")
     if (objects := objects_of(part)) is not None:
-        kind = "outlines" if objects.places[:, 4].any() else "boxes" if objects.places[:, 2].any() else "points"
+        kind = (
+            "outlines" if objects.places[:, 4].any() else "boxes" if objects.places[:, 2].any() else "points"
+        )
         said.append(f"The objects were given as {kind} ({last_name(str(source.settings.objects))}).")
     return " ".join(said)
 

@@ -26,8 +26,9 @@ from stopgrad.data.sources import Part
 from stopgrad.data.usual_names import counted, some
 from stopgrad.errors import UsageError
 from stopgrad.labels.folder import Folder
+from stopgrad.runs import lineage
 from stopgrad.stored.formats import KEY, PLATE
-from stopgrad.stored.links import Link
+from stopgrad.stored.links import Link, real
 
 FILE = "plate.json"
 Values = str | float | Sequence[str | float] | None
@@ -49,7 +50,10 @@ class PlateRequest(NamedTuple):
             plate = plate.absolute()
         elif plate is not None and not isinstance(plate, str) and not hasattr(plate, "iloc"):
             raise UsageError("plate: must be the path of a plate map, or a DataFrame")
-        given = (() if one is None else np.atleast_1d(np.array(one, object)) for one in (control, positive, treatment))
+        given = (
+            () if one is None else np.atleast_1d(np.array(one, object))
+            for one in (control, positive, treatment)
+        )
         return cls(plate, Roles(*(tuple(map(str, one)) for one in given)))
 
 
@@ -65,12 +69,16 @@ class Plate:
     wells: Ints
     notes: list[str] = field(default_factory=list)
 
+    def with_notes(self, notes: Iterable[str]) -> list[str]:
+        """Return some notes on the images, without any advice to take the map for labels, and the map's."""
+        return [*(one for one in notes if self.name not in one or "--labels" not in one), *self.notes]
+
     def columns(self, wells: Sequence[int], taken: Sequence[str] = ()) -> dict[str, list[str | None]]:
-        """Return the plate, the well and the map's cells of some wells, with other headings than ``taken``."""
+        """Return the plate, the well and the map's cells of some wells, with headings not yet ``taken``."""
         design, known = self.design, set(map(plain, taken))
         own = {"plate": [one.plate for one in design.wells], "well": [one.name for one in design.wells]}
         return {
-            f"map_{name}" if plain(name) in known else name: [at >= 0 and cells[at] or None for at in wells]
+            f"map_{name}" if plain(name) in known else name: [(at >= 0 and cells[at]) or None for at in wells]
             for name, cells in (own | dict(design.columns)).items()
         }
 
@@ -86,33 +94,42 @@ class Plate:
     def samples(self, rows: Ints, condition: str) -> dict[str, list[str]]:
         """Return the plate, the well and the treatment of some images, as the ways of `Study.divisions`."""
         design = self.design
-        ways = {condition: design.treatments, "plate": [one.scan for one in design.wells], "well": design.names}
+        ways = {
+            condition: design.treatments,
+            "plate": [one.scan for one in design.wells],
+            "well": design.names,
+        }
         return {way: np.array([*names, ""], object)[self.wells[rows]].tolist() for way, names in ways.items()}
 
 
-def open_plate(request: PlateRequest, run: Path, suffix: str, part: Part, folder: Folder | None) -> Plate | None:
+def open_plate(
+    request: PlateRequest, run: Path, suffix: str, part: Part, folder: Folder | None
+) -> Plate | None:
     """Return the plate that is named, or that the run has kept for these images, and keep it.
 
     Raises:
         UsageError: if the map cannot be read, or does not fit the images.
     """
-    kept = _read_kept(run)
-    then, source, roles = kept.get(suffix), request.map, request.roles
+    kept = kept_plates(run)
+    then, (source, roles) = kept.get(suffix), request
     if isinstance(source, str):
-        return _keep(run, kept, suffix, None)
+        _keep(run, kept, {key: own for key, own in kept.items() if key != suffix})
+        return None
     if source is None and then is None:
         if named := [name for name, values in roles._asdict().items() if values]:
             raise UsageError(f"--{named[0]}: is about a plate map; name it with --plate MAP")
         return None
     if then is not None:
-        before = Link.read(then["link"]).follow(run).place
-        if source is None and not (source := before).is_file():
-            raise UsageError(f"{before}: the run's plate map is gone; give --plate MAP, or --plate none")
-        if isinstance(source, Path) and before.is_file() and source.samefile(before):
-            roles = Roles(*(now or tuple(then[name]) for name, now in roles._asdict().items()))
+        if source is None and not (source := then.map).is_file():
+            raise UsageError(
+                f"{source}: the run's plate map is gone; put it back, or give classify or profile "
+                "--plate MAP, or --plate none"
+            )
+        if isinstance(source, Path) and real(source) == real(then.map):
+            roles = Roles(*(now or before for now, before in zip(roles, then.roles, strict=True)))
     plate = plate_for(source, roles, part, folder)
     if isinstance(source, Path):
-        _keep(run, kept, suffix, {"link": list(Link.to(source, run)), **roles._asdict()})
+        _keep(run, kept, kept | {suffix: PlateRequest(source, roles)})
     return plate
 
 
@@ -152,7 +169,9 @@ def channels_of_plate(images: Path, request: PlateRequest, asked: Mapping[str, A
     tree = {top: sorted(one for one in names if one[0] != ".") for top, _, names in os.walk(images)}
     if not (files := usual_channels(tree)):
         return {}
-    paths = [os.path.relpath(os.path.join(top, name), images) for top, names in tree.items() for name in names]
+    paths = [
+        os.path.relpath(os.path.join(top, name), images) for top, names in tree.items() for name in names
+    ]
     with suppress(UsageError):  # the wells B02 and C02 look like channels too
         suffixes = tuple(os.path.splitext(name)[1] for name in files.values())
         own = [path.replace(os.sep, "/") for path in paths if path.endswith(suffixes)]
@@ -166,13 +185,6 @@ def check_channels(settings: DataSettings, notes: Sequence[str]) -> None:
     """Raise `UsageError` if a run takes the channels of a field for separate images."""
     if not settings.channel_files and (said := [note for note in notes if "data.channel_files=" in note]):
         raise UsageError(f"this run's files are {said[0].partition(';')[0]}; name their folder in its place")
-
-
-def inherit_plate(old: Path, new: Path) -> None:
-    """Give a run the plate maps of the one that it was made from."""
-    for suffix, then in _read_kept(old).items():
-        link = Link.to(Link.read(then["link"]).follow(old).place, new)
-        _keep(new, _read_kept(new), suffix, then | {"link": list(link)})
 
 
 def _in_metadata(files: Sequence[str], folder: Folder | None, found: PlateMap) -> dict[str, Well]:
@@ -191,22 +203,30 @@ def _named(wells: Iterable[Well]) -> str:
     return some(sorted(f"{one.name} of {one.plate}" if one.plate else one.name for one in wells))
 
 
-def _read_kept(run: Path) -> dict[str, Any]:
-    """Return what was said for each folder of images, by its suffix."""
-    if not (file := run / FILE).is_file():
+def kept_plates(run: Path) -> dict[str, PlateRequest]:
+    """Return what was said for each folder of images, by its suffix. Related runs share it."""
+    homes = [run, *(reversed(lineage.relatives(run)) if (run / lineage.FILE).is_file() else ())]
+    if (file := next((one / FILE for one in homes if (one / FILE).is_file()), None)) is None:
         return {}
     try:
         kept = json.loads(file.read_bytes())
         PLATE.check(kept[KEY], file)
-        return {suffix: {key: own[key] for key in ("link", *Roles._fields)} for suffix, own in kept["maps"].items()}
+        return {
+            suffix: PlateRequest(
+                Link.read(own["link"]).follow(file.parent).place,
+                Roles(*(tuple(own[key]) for key in Roles._fields)),
+            )
+            for suffix, own in kept["maps"].items()
+        }
     except UsageError:
         raise
     except (ValueError, KeyError, TypeError, AttributeError) as error:
         raise UsageError(f"{file}: damaged; delete it, and give --plate again") from error
 
 
-def _keep(run: Path, kept: Mapping[str, Any], suffix: str, now: dict[str, Any] | None) -> None:
-    maps = {key: own for key, own in {**kept, suffix: now}.items() if own is not None}
-    if json.dumps(maps) != json.dumps(kept):
-        with suppress(OSError):  # a read-only run needs the flags each time
-            write_text(run / FILE, json.dumps(PLATE.stamped({"maps": maps}), indent=1))
+def _keep(run: Path, before: Mapping[str, PlateRequest], now: Mapping[str, PlateRequest]) -> None:
+    maps = {key: {"link": list(Link.to(own.map, run)), **own.roles._asdict()} for key, own in now.items()}
+    text = json.dumps(PLATE.stamped({"maps": maps}), indent=1)
+    with suppress(OSError):  # a read-only run needs the flags each time
+        if (before or now) and not ((run / FILE).is_file() and (run / FILE).read_bytes() == text.encode()):
+            write_text(run / FILE, text)

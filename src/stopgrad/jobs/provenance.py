@@ -1,8 +1,10 @@
 """How the encoder of a run was made, in sentences for a paper, and which papers to cite for it."""
 
 import os
+import platform
 from contextlib import suppress
 from dataclasses import dataclass, field
+from importlib.metadata import version
 from pathlib import Path, PurePath
 from typing import Any
 
@@ -19,6 +21,13 @@ from stopgrad.networks.timm_names import TIMM_PREFIX
 from stopgrad.networks.weights import PRETRAINED
 from stopgrad.stored.private_paths import without_paths
 from stopgrad.stored.run import Run, RunFolder
+from stopgrad.version import VERSION
+
+
+def software() -> str:
+    """Return the versions of stopgrad and of the libraries that decide a result."""
+    libraries = f"Python {platform.python_version()}, PyTorch {version('torch')}, timm {version('timm')}"
+    return f"stopgrad {VERSION} ({libraries})"
 
 
 def last_name(place: str) -> str:

@@ -25,7 +25,7 @@ from stopgrad.embedding.single import vector_of, vector_of_object
 from stopgrad.errors import UsageError
 from stopgrad.jobs.channel_display import display_of
 from stopgrad.jobs.channels import bands_like
-from stopgrad.jobs.images import EmbeddedImages, ImageSource
+from stopgrad.jobs.images import EmbeddedImages, ImageSource, columns_of_map
 from stopgrad.jobs.inference import inference_for
 from stopgrad.jobs.inputs import Data, Inputs, job, with_objects
 
@@ -127,6 +127,7 @@ def search(
         rows, shown = [embedded.row_of[match["id"]] for match in found[:SHOWN]], display_of(source)
         jpegs = small_jpegs(embedded.part, rows, display=shown)
     columns = {key: [match[key] for match in found] for key in ("id", "similarity")}
+    columns |= columns_of_map(source.inputs, columns["id"], list(columns))
     about = {**embedded.described(), "query": names if is_list else names[0], "exact": embedded.is_exact}
     about["notes"] += inference.notes
     result = Matches({**about, "matches": found}, columns)

@@ -10,13 +10,16 @@ from stopgrad._utils.paths import is_url
 from stopgrad._utils.progress import display
 from stopgrad.data.labels.in_memory.arrays import LabelsLike
 from stopgrad.data.settings import NONE
+from stopgrad.errors import UsageError
 from stopgrad.jobs import earlier
 from stopgrad.jobs.inputs import Data, Inputs, data_changes, job
 from stopgrad.jobs.labelling._improvement import with_newest_run
 from stopgrad.jobs.labelling._new_run import new_run_for
 from stopgrad.jobs.labelling.asking import about_question
 from stopgrad.jobs.labelling.labelling import Labelling
+from stopgrad.jobs.plates import NO_PLATE, PlateRequest, open_plate
 from stopgrad.label_page.api import LabelPage
+from stopgrad.labels.places import suffix_of
 from stopgrad.networks._given import unused_model
 
 
@@ -25,7 +28,7 @@ def open_page(
     run: str | Path, data: Data, labels: LabelsLike, device: str, adapting: Mapping[str, Any], anchored: bool,
     model: nn.Module | None = None, classifier: str | Path | None = None,
     wishes: tuple[str | bool | None, str | Path | None] = (None, None), person: str | None = None,
-    question: str | None = None,
+    question: str | None = None, plate: PlateRequest = NO_PLATE,
 ) -> LabelPage:  # fmt: skip
     """Return the page of a run, or of a folder and the arguments for ``adapting`` to it.
 
@@ -34,7 +37,7 @@ def open_page(
     if anchored and isinstance(labels, str | Path) and labels != NONE and not is_url(labels):
         labels = Path(labels).expanduser().absolute()
     inputs = Inputs.open(run, data, labels, device, model=model).with_wishes(*wishes)
-    if (new := new_run_for(run, inputs.data, device, **adapting)) is not None:
+    if (new := new_run_for(run, inputs.data, device, plate, **adapting)) is not None:
         if model is not None:
             raise unused_model(run)
         earlier.refuse(classifier)
@@ -42,7 +45,7 @@ def open_page(
         with display() as shown:
             if shown.visible and not new.is_finished:
                 shown.note(f"{new.out} is adapted while you label; if you stop, the same command continues")
-        return _page_of(work, labels, person)
+        return _page_of(work, labels, person, plate)
     inputs, changes = with_newest_run(inputs, classifier), data_changes(inputs.data)
     if anchored and "name" in changes and Path(changes["name"]).is_dir():
         changes["name"] = Path(changes["name"]).absolute()
@@ -51,11 +54,15 @@ def open_page(
     if anchored:
         inputs = inputs.with_run(inputs.run.absolute())
     return _page_of(
-        Labelling.open(about_question(inputs.with_data(changes), question), classifier), labels, person
+        Labelling.open(about_question(inputs.with_data(changes), question), classifier), labels, person, plate
     )
 
 
-def _page_of(work: Labelling, labels: LabelsLike, person: str | None) -> LabelPage:
+def _page_of(work: Labelling, labels: LabelsLike, person: str | None, plate: PlateRequest) -> LabelPage:
+    if hasattr(plate.map, "iloc"):
+        raise UsageError("plate: the page reads the map again and again; save it as a .csv file")
+    record = work.record
+    open_plate(plate, work.folder, suffix_of(record.settings, record.own), record.images.part, record.folder)
     if isinstance(labels, str | Path) and labels != NONE:
         work.record.remember_opened()
     return LabelPage(work, person)

@@ -58,6 +58,8 @@ class Content(NamedTuple):
     colours: Mapping[str, str]
     fields: Mapping[str, str] = {}
     display: ChannelDisplay | None = None
+    plate: Mapping[str, str] = {}
+    """The HTML of the plate for each class."""
 
     def noun(self, way: str) -> str:
         """Return what a sample is called."""
@@ -82,11 +84,17 @@ def render(content: Content) -> str:
     ]
     names = [escape(one) for one in (*names_in(content.result), _title(content), *content.caveats)]
     header, *sections = (worded(one, content.result["noun"], names) for one in (_header(content), *sections))
-    sections.append(section("methods", "Methods", _methods(content)))
+    sections[1:1] = [
+        section(f"wells-{at}", f"Share of {name} on the plate", drawn)
+        for at, (name, drawn) in enumerate(content.plate.items(), 1)
+    ]
+    sections.append(
+        section("methods", "Methods", methods_section(content.methods, content.references, content.bibtex))
+    )
     titles = re.findall('<section id="(.*?)"><h2>(.*?)</h2>', "".join(sections))
     links = " · ".join(f'<a href="#{name}">{title}</a>' for name, title in titles)
     header += f'<nav aria-label="Contents">{links}</nav>'
-    has_charts = any('class="plot"' in drawn for drawn in samples.values())
+    has_charts = any('class="plot"' in drawn for drawn in (*samples.values(), *content.plate.values()))
     return frame(escape(_title(content)), header, sections, has_charts=has_charts)
 
 
@@ -181,6 +189,7 @@ def _named(content: Content, name: str) -> str:
 
 
 def picture_row(heading: str, pictures: Sequence[Picture]) -> str:
+    """Show some pictures beside their heading."""
     cells = "".join(
         f'<div><img src="data:image/jpeg;base64,{base64.b64encode(one.jpeg).decode()}" '
         f'alt="{escape(one.name)}" title="{escape(one.name)}">{escape(one.caption)}</div>'
@@ -353,9 +362,10 @@ def _class_table(content: Content) -> str:
     )
 
 
-def _methods(content: Content) -> str:
-    references = "".join(f"<li>{escape(one)}</li>" for one in content.references)
+def methods_section(methods: str, references: Sequence[str], bibtex: str) -> str:
+    """Show a paragraph on methods with its references."""
+    listed = "".join(f"<li>{escape(one)}</li>" for one in references)
     return (
-        f'<p class="methods">{escape(content.methods)}</p><h3>References</h3><ul>{references}</ul>'
-        f"<details><summary>BibTeX</summary><pre tabindex='0'>{escape(content.bibtex)}</pre></details>"
+        f'<p class="methods">{escape(methods)}</p><h3>References</h3><ul>{listed}</ul>'
+        f"<details><summary>BibTeX</summary><pre tabindex='0'>{escape(bibtex)}</pre></details>"
     )

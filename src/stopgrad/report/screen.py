@@ -53,9 +53,12 @@ def treatments(tested: Sequence[JsonObject], noun: str) -> str:
     page = table(head, rows[:first], numbers) if first else ""
     if rows[first:]:
         title = f"{'The other' if first else 'All'} treatments"
-        page += f"<details{' open' * (not first)}><summary>{title}</summary>{table(head, rows[first:], numbers)}</details>"
+        rest = table(head, rows[first:], numbers)
+        page += f"<details{' open' * (not first)}><summary>{title}</summary>{rest}</details>"
     verdicts = {one["verdict"] for one in tested}
-    meanings = [f"<b>{escape(name)}</b>: {escape(says)}." for name, says in MEANINGS.items() if name in verdicts]
+    meanings = [
+        f"<b>{escape(name)}</b>: {escape(says)}." for name, says in MEANINGS.items() if name in verdicts
+    ]
     columns = {
         f"{noun}s a well": "the mean, and in brackets its share of the controls'",
         "distance": "from the controls' mean, as a multiple of a usual control well's",
@@ -75,4 +78,7 @@ def sheets_of(sheets: Sequence[Sheet], says: str, legend: str) -> str:
         for sheet in sheets
     )
     across = max((len(row) for sheet in sheets for row in sheet.rows.values()), default=0)
-    return f'{note(says)}{legend}<div class="contacts" style="--across:{max(across, 3)}">{drawn}</div>' * bool(sheets)
+    return (
+        f'{note(says)}{legend}<div class="contacts" style="--across:{max(across, 3)}">{drawn}</div>'
+        * bool(sheets)
+    )

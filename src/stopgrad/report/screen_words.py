@@ -8,7 +8,7 @@ from stopgrad.data.usual_names import counted, some
 
 MEANINGS = {
     "hit": "differs from the controls in several wells, beyond what its place on the plate does",
-    "candidate": "differs likewise, but in one well only, which may be an accident; it needs replicates",
+    "candidate": "differs from the controls in one well, which may be an accident; it needs replicates",
     "position": "differs from the controls, but its place on the plate may be the cause",
     "sparse": "has less than half as many cells or fields as the controls, so its test says little",
     "within the classifier's errors": "differs by no more than counting and the classifier may err",
@@ -30,9 +30,9 @@ def conclusions(tested: Sequence[JsonObject], noun: str) -> Iterator[str]:
         yield f"No hit among {counted(len(tested), 'treatment')}."
     if singles := sum(len(one["wells"]) == 1 for one in done):
         have = "has" if singles == 1 else "have"
-        yield f"Too few replicates to tell: {counted(singles, 'treatment')} {have} one well, and a hit needs two."
+        yield f"Too few replicates to tell: {counted(singles, 'treatment')} {have} one well. A hit needs two."
     if untested := len(tested) - len(done) - sum(not one["images"] for one in tested):
-        yield f"Too few controls to tell for {counted(untested, 'treatment')}: a test needs four control wells."
+        yield f"Too few controls to tell for {counted(untested, 'treatment')}. A test needs four wells."
     said = {
         "candidate": "Candidates, which stand out in one well",
         "position": "These differ, but their place on the plate may be the cause",
@@ -45,7 +45,7 @@ def conclusions(tested: Sequence[JsonObject], noun: str) -> Iterator[str]:
 
 
 def treatment_table(tested: Sequence[JsonObject], noun: str) -> list[list[str]]:
-    """Return the headings, and a row for each treatment. Those from the third to the last but one are numbers."""
+    """Return the headings, and a row for each treatment. Numbers begin in the third column."""
     columns = {
         "treatment": [one["treatment"] for one in tested],
         "verdict": [one["verdict"] for one in tested],
@@ -59,7 +59,9 @@ def treatment_table(tested: Sequence[JsonObject], noun: str) -> list[list[str]]:
         columns["distance"] = [_number(one["distance"], ".1f") for one in tested]
     if any(one["mean_average_precision"] is not None for one in tested):
         columns["mAP"] = [_number(one["mean_average_precision"], ".2f") for one in tested]
-    columns["q"] = ["<0.0001" if one["q"] is not None and one["q"] < 1e-4 else _number(one["q"], ".2g") for one in tested]
+    columns["q"] = [
+        "<0.0001" if one["q"] is not None and one["q"] < 1e-4 else _number(one["q"], ".2g") for one in tested
+    ]
     columns["from its position"] = list(map(_position, tested))
     return [list(columns), *map(list, zip(*columns.values(), strict=True))]
 
@@ -69,7 +71,9 @@ def share_statements(plate: JsonObject, name: str, noun: str, most: int = 12) ->
     figures, said = plate["classes"][name], []
     for part, value in [*figures["z_prime"].items()][:most]:
         where = f" on {part}" if len(figures["z_prime"]) > 1 else ""
-        said.append(f"Z'{where} needs three wells of each control." if value is None else f"Z'{where} is {value:.2f}.")
+        said.append(
+            f"Z'{where} needs three wells of each control." if value is None else f"Z'{where} is {value:.2f}."
+        )
     curves = [*figures["curves"].items()]
     said += [f"{series}: {about_curve(curve, plate['unit'])}." for series, curve in curves[:most]]
     said += [f"{len(curves) - most:,} more curves are in the report."] * (len(curves) > most)
@@ -81,8 +85,10 @@ def share_statements(plate: JsonObject, name: str, noun: str, most: int = 12) ->
 def about_curve(curve: JsonObject, unit: str) -> str:
     """Return the EC50 with its interval, or why there is none."""
     if curve["ec50"] is not None:
-        ec50, low, high = (f"{float(f'{curve[key]:.3g}'):g}" for key in ("ec50", "low", "high"))
-        return f"EC50 {ec50}{f' {unit}' if unit else ''} (95 % interval {low} to {high})"
+        ec50, low, high = (_dose(curve[key]) for key in ("ec50", "low", "high"))
+        wider = " to ".join(map(_dose, curve["with_errors"] or ())) or "unknown"
+        interval = f"95 % interval {low} to {high}; with the classifier's errors {wider}"
+        return f"EC50 {ec50}{f' {unit}' if unit else ''} ({interval})"
     why = {
         "flat": "the doses show no trend",
         "unfinished": "the curve does not level off within the doses",
@@ -90,6 +96,10 @@ def about_curve(curve: JsonObject, unit: str) -> str:
         "too few doses": "a curve needs four doses and five wells",
     }
     return f"no EC50, since {why[curve['verdict']]}"
+
+
+def _dose(value: float) -> str:
+    return f"{float(f'{value:.3g}'):g}"
 
 
 def _position(row: JsonObject) -> str:

@@ -41,7 +41,9 @@ def z_prime(negative: Floats, positive: Floats) -> float | None:
     """Return Z' (Zhang, Chung and Oldenburg 1999); None for too few wells, or equal means."""
     if min(len(negative), len(positive)) < FEWEST_WELLS or negative.mean() == positive.mean():
         return None
-    return float(1 - 3 * (negative.std(ddof=1) + positive.std(ddof=1)) / abs(positive.mean() - negative.mean()))
+    return float(
+        1 - 3 * (negative.std(ddof=1) + positive.std(ddof=1)) / abs(positive.mean() - negative.mean())
+    )
 
 
 def hill(doses: Floats, bottom: float, top: float, log_ec50: float, slope: float) -> Floats:

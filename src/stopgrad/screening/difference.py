@@ -49,7 +49,7 @@ def p_value(values: Floats, is_treated: Mask, plates: Floats, covariance: Floats
 
 
 def chance_above_zero(weights: Floats) -> float:
-    """Return the chance that a weighted sum of squared normals is above 0, by its saddle point (Kuonen 1999)."""
+    """Return the chance that a weighted sum of squared normals is above 0, by a saddlepoint formula."""
     from scipy.optimize import brentq  # slow to import
 
     if weights.min() > -1e-12:

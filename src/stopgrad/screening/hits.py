@@ -1,7 +1,7 @@
 """Which treatments differ from the controls. The well is the unit.
 
-Each treatment gets the test of `difference.py`. But real wells have accidents, and their place on the plate changes them. So a hit must also differ from what
-is expected at its place, and must not rest on one well.
+Each treatment gets the test of `difference.py`. But real wells have accidents, and their place on the plate
+changes them. So a hit must also differ from what is expected at its place, and must not rest on one well.
 
 Shapes: W wells, D width of the profiles, n wells of one test.
 """
@@ -19,7 +19,15 @@ from stopgrad.data.plates.design import CONTROL, POSITIVE, TREATED, Design
 from stopgrad.data.plates.wells import plate_shape
 from stopgrad.screening.difference import is_replicated, p_value
 from stopgrad.screening.position import CAUSES, Positions
-from stopgrad.screening.profiles import Floats, Ints, Mask, from_controls, mean_average_precision, means_of, whitening
+from stopgrad.screening.profiles import (
+    Floats,
+    Ints,
+    Mask,
+    from_controls,
+    mean_average_precision,
+    means_of,
+    whitening,
+)
 
 RISK = 0.05
 """The expected share of false ones among the hits."""

@@ -24,13 +24,19 @@ class TestedShare(Tested):
     in_controls: float | None
 
 
+class ShareCurve(Curve):
+    """The interval of an EC50 has only the scatter of the wells. ``with_errors`` adds the classifier's."""
+
+    with_errors: list[float] | None
+
+
 class ClassOnPlate(TypedDict):
     """The ``shares`` (W,), the ``tested`` treatments, each plate's ``z_prime``, and each compound's curve."""
 
     shares: list[float | None]
     tested: list[TestedShare]
     z_prime: dict[str, float | None]
-    curves: dict[str, Curve]
+    curves: dict[str, ShareCurve]
 
 
 class PlateFigures(TypedDict):
@@ -58,7 +64,9 @@ def plate_figures(
     images = np.bincount(wells[wells >= 0], minlength=len(design.wells))
     own = [of_wells.get(name, {}).get("classes", {}) for name in design.names]
     ends = {
-        name: np.array([[one.get(name, {}).get(key, np.nan) for key in ("share", "low", "high")] for one in own])
+        name: np.array(
+            [[one.get(name, {}).get(key, np.nan) for key in ("share", "low", "high")] for one in own]
+        )
         for name in classes
     }
     images[np.isnan(ends[classes[0]][:, 0])] = 0
@@ -84,7 +92,7 @@ def _class(design: Design, ends: Floats, images: Ints, classes: int) -> ClassOnP
             part: z_prime(*(shares[(kinds == kind) & (parts == part)] for kind in (CONTROL, POSITIVE)))
             for part in dict.fromkeys(parts[kinds == POSITIVE].tolist())
         },
-        curves=_curves(screen, shares),
+        curves=_curves(screen, ends),
     )
 
 
@@ -115,7 +123,7 @@ def _is_beyond_errors(lower: tuple[Floats, Ints], higher: tuple[Floats, Ints], r
     return bool((above - below) ** 2 > counting + (reach - below) ** 2 + (above - start) ** 2)
 
 
-def _curves(screen: Screen, shares: Floats) -> dict[str, Curve]:
+def _curves(screen: Screen, ends: Floats) -> dict[str, ShareCurve]:
     """Fit each compound that has several doses. The mean of its controls counts as one well without any."""
     design, curves = screen.design, {}
     doses, series, kinds = np.array(design.doses), np.array(design.series), np.array(design.kinds)
@@ -123,6 +131,21 @@ def _curves(screen: Screen, shares: Floats) -> dict[str, Curve]:
     for name in dict.fromkeys(series[has_dose & (kinds == TREATED)].tolist()):
         wells = np.flatnonzero(has_dose & (series == name))
         if len(set(doses[wells].tolist()) - {0}) >= FEWEST_DOSES - 1:
-            untreated = [shares[own].mean()] if len(own := screen.controls_of(wells)) else []
-            curves[name] = curve_of(np.r_[np.zeros(len(untreated)), doses[wells]], np.r_[untreated, shares[wells]])
+            untreated = [ends[own].mean(0)] if len(own := screen.controls_of(wells)) else []
+            points = np.r_[np.zeros(len(untreated)), doses[wells]], np.vstack([*untreated, ends[wells]])
+            curves[name] = _with_errors(*points)
     return curves
+
+
+def _with_errors(doses: Floats, ends: Floats) -> ShareCurve:
+    """Fit the shares. The ends of their intervals show how far the classifier may have moved the curve."""
+    curve = ShareCurve(**curve_of(doses, ends[:, 0]), with_errors=None)
+    if curve["ec50"] is not None and curve["low"] is not None and curve["high"] is not None:
+        moved = [found for side in ends.T[1:] if (found := curve_of(doses, side)["ec50"]) is not None]
+        if len(moved) == 2:
+            shifts = np.log(
+                np.array([min(*moved, curve["ec50"]), max(*moved, curve["ec50"])]) / curve["ec50"]
+            )
+            reach = np.hypot(shifts, np.log(np.array([curve["low"], curve["high"]]) / curve["ec50"]))
+            curve["with_errors"] = (curve["ec50"] * np.exp(reach * [-1, 1])).tolist()
+    return curve

@@ -31,8 +31,8 @@ _REMARKS = {
     "col", "column", "plate", "barcode", "date", "unit", "units",
 }  # fmt: skip
 _USUAL = {
-    CONTROL: ("negcon", "negativecontrol", "negative", "neg", "dmso", "vehicle", "mock", "untreated", "control",
-              "ctrl"),
+    CONTROL: ("negcon", "negativecontrol", "negative", "neg", "dmso", "vehicle", "mock", "untreated",
+              "control", "ctrl"),
     POSITIVE: ("poscon", "positivecontrol", "positive", "pos"),
 }  # fmt: skip
 Columns = Mapping[str, Sequence[str]]
@@ -90,10 +90,14 @@ class Design:
     def check_controls(self) -> None:
         """Raise `UsageError` unless each treated well has controls to be compared with."""
         if not (parts := {self.parts[at] for at in self.where(CONTROL)}):
-            listed = "; ".join(f"{name} has {_examples(cells)}" for name, cells in [*self.columns.items()][:4])
+            listed = "; ".join(
+                f"{name} has {_examples(cells)}" for name, cells in [*self.columns.items()][:4]
+            )
             raise UsageError(f"--control: name the untreated wells, as VALUE or COLUMN=VALUE; {listed}")
         if lacking := {self.parts[at] for at in self.where(TREATED) + self.where(POSITIVE)} - parts:
-            advice = "; if that column does not matter, name those that do with --treatment" * any(self.contexts)
+            advice = "; if that column does not matter, name those that do with --treatment" * any(
+                self.contexts
+            )
             raise UsageError(f"--control: there is no control for {some(sorted(lacking))}{advice}")
 
 
@@ -113,13 +117,17 @@ def design_of(wells: list[Well], columns: Columns, roles: Roles) -> Design:
         raise UsageError(f"--positive: {some(both)} would be both a positive and a negative control")
     doses, unit = [math.nan] * len(wells), ""
     if dose:
-        typed = ["" if own else cell for cell, own in zip(_with_units(columns, dose), is_control, strict=True)]
+        typed = [
+            "" if own else cell for cell, own in zip(_with_units(columns, dose), is_control, strict=True)
+        ]
         if (parsed := doses_of(typed, dose)) is not None:
             doses, unit = [parsed[0].get(cell, math.nan) for cell in typed], parsed[1]
             spelled[dose] = ["" if math.isnan(one) else f"{one:.12g} {unit}".strip() for one in doses]
 
     others = [name for name in counting if name not in (dose, compound)]
-    others = [name for name in others if named or name == TIME or not _counts_wells(spelled[name], is_control)]
+    others = [
+        name for name in others if named or name == TIME or not _counts_wells(spelled[name], is_control)
+    ]
     if not (compound or dose):
         compound = next((name for name in others if len(set(spelled[name])) > 1), "")
     shared = [name for name in others if name != compound and _is_context(spelled[name], is_control)]
@@ -142,7 +150,9 @@ def design_of(wells: list[Well], columns: Columns, roles: Roles) -> Design:
         return [_with_heading(name, spelled[name][at]) for name in names if spelled[name][at]]
 
     contexts = [", ".join(said(shared, at)) for at in range(len(wells))]
-    pairs = {(one, amount) for one, amount, kind in zip(compounds, amounts, kinds, strict=True) if kind != CONTROL}
+    pairs = {
+        (one, amount) for one, amount, kind in zip(compounds, amounts, kinds, strict=True) if kind != CONTROL
+    }
     with_doses = {one for one, _ in pairs if not one or sum(other == one for other, _ in pairs) > 1}
     treated = {one for one, kind in zip(compounds, kinds, strict=True) if kind == TREATED}
     treatments, series = [], []
@@ -198,7 +208,10 @@ def _with_units(columns: Columns, dose: str) -> list[str]:
     units = [cells for name, cells in columns.items() if _words(name)[-1:] in (["unit"], ["units"])]
     if len(units) != 1:
         return list(columns[dose])
-    return [f"{cell} {unit}" if _is_number(cell) else cell for cell, unit in zip(columns[dose], *units, strict=True)]
+    return [
+        f"{cell} {unit}" if _is_number(cell) else cell
+        for cell, unit in zip(columns[dose], *units, strict=True)
+    ]
 
 
 def _compound_column(columns: Columns, are_named: bool) -> str:

@@ -28,7 +28,9 @@ def doses_of(cells: Collection[str], heading: str) -> tuple[dict[str, float], st
     commas = [number for number, _ in parts.values() if "," in number]
     is_decimal = any("." not in one and not _THOUSANDS.fullmatch(one) for one in commas)
     if commas and not is_decimal and not any("." in number for number, _ in parts.values()):
-        raise UsageError(f"--plate: the {heading} {commas[0]} can be read in two ways; write it without a comma")
+        raise UsageError(
+            f"--plate: the {heading} {commas[0]} can be read in two ways; write it without a comma"
+        )
     try:
         values = {cell: float(one.replace(",", "." * is_decimal)) for cell, (one, _) in parts.items()}
     except ValueError:

@@ -24,7 +24,9 @@ _SPELLINGS = (
 )
 _COUNTERS = {*"CDFLMPSTWZ"}
 """These letters also number channels, fields, plates and planes."""
-_PLACE = re.compile(r"(?<![a-z])(?:s|site|f|fld|field|fov|pos|tile|z|zstep|img|image)[_ -]?\d+", re.IGNORECASE)
+_PLACE = re.compile(
+    r"(?<![a-z])(?:s|site|f|fld|field|fov|pos|tile|z|zstep|img|image)[_ -]?\d+", re.IGNORECASE
+)
 _TIME = re.compile(
     r"(?<![A-Za-z])(?:[Tt](?:ime(?:[Pp]oint)?)?|sk|[Dd]ay)[_ ]?\d+|(?<!\d)(?:\d+y\d+m)?\d\dd_?\d\dh\d\dm"
 )
@@ -137,7 +139,9 @@ def _in_paths(files: Collection[str], mapped: Collection[str]) -> dict[str, _Fou
         differ = [file for file in best.keys() & other.keys() if best[file].well != other[file].well]
         if differ and other_kind == kind and 2 * other_known > known:
             file = min(differ)
-            raise UsageError(f"--plate: {file} may be of well {best[file].well} or {other[file].well}; {advice}")
+            raise UsageError(
+                f"--plate: {file} may be of well {best[file].well} or {other[file].well}; {advice}"
+            )
     return best
 
 
@@ -177,9 +181,7 @@ def _plates_of(found: Mapping[str, _Found], plates: Collection[str], folder: str
 def _plates_in_paths(found: Mapping[str, _Found]) -> dict[str, str]:
     """Tell plates apart by the word "plate", or by what comes before a well that occurs again."""
     words = {file: match[0] if (match := _PLATE.search(file)) else "" for file in found}
-    starts = {
-        file: _TIME.sub("", _PLACE.sub("", one.before)).strip("_-./ ") for file, one in found.items()
-    }
+    starts = {file: _TIME.sub("", _PLACE.sub("", one.before)).strip("_-./ ") for file, one in found.items()}
     kinds = {(words[file], one.well) for file, one in found.items()}
     if len({(words[file], starts[file], one.well) for file, one in found.items()}) > len(kinds):
         tops = {file: dirname(one.before) for file, one in found.items()}

@@ -90,6 +90,8 @@ class Classification:
     def entries(self, out: str | None, onnx: str | None, maps: str | None) -> dict[str, Any]:
         """Return the entries of `Classified`, with the names of the files that were written."""
         predictions, about = self.predictions, self.embedded.described()
+        if self.plate is not None:
+            about["notes"] = self.plate.with_notes(about["notes"])
         flags = Counter(self.table["flag"])
         return {
             **about,

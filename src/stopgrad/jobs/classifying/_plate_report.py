@@ -40,7 +40,13 @@ def plate_sections(result: Classification, noun: str, display: ChannelDisplay) -
     for at, (name, own) in enumerate(figures["classes"].items()):
         shares, tested = [one and 100 * one for one in own["shares"]], own["tested"]
         sheets = treatment_sheets(
-            result.embedded, screen, wells, tested * (at < WITH_PICTURES), at_random, display, result.table["class"]
+            result.embedded,
+            screen,
+            wells,
+            tested * (at < WITH_PICTURES),
+            at_random,
+            display,
+            result.table["class"],
         )
         sections[name] = (
             "".join(f"<p>{escape(one)}</p>" for one in share_statements(figures, name, noun))
@@ -58,13 +64,17 @@ def _curves(figures: JsonObject, name: str) -> str:
     for series, curve in sorted(curves.items(), key=lambda pair: pair[1]["ec50"] is None)[:CURVES]:
         line = doses = np.geomspace(min(filter(None, curve["doses"])), max(curve["doses"]), 60)
         if curve["ec50"] is not None:
-            line = np.stack([doses, hill(doses, curve["bottom"], curve["top"], np.log(curve["ec50"]), curve["slope"])])
+            line = np.stack(
+                [doses, hill(doses, curve["bottom"], curve["top"], np.log(curve["ec50"]), curve["slope"])]
+            )
         said = about_curve(curve, figures["unit"])
-        reading = f"{said[0].upper()}{said[1:]}. Each point is a well, and a dashed line the share without any dose. {SAVE}"
+        reading = f"{said[0].upper()}{said[1:]}. Points are wells, and a dashed line is dose 0. {SAVE}"
         drawn.append(panel(series, dose_curve(curve, line, dose, name), reading))
     page = f'<div class="charts" style="max-width: {640 * len(drawn)}px">{"".join(drawn)}</div>' * bool(drawn)
     if len(curves) > CURVES // 2:
-        rows = [[escape(series), escape(about_curve(curve, figures["unit"]))] for series, curve in curves.items()]
+        rows = [
+            [escape(series), escape(about_curve(curve, figures["unit"]))] for series, curve in curves.items()
+        ]
         page += f"<details><summary>All curves</summary>{table(['treatment', 'curve'], rows)}</details>"
     return page
 
@@ -75,7 +85,9 @@ def about_plate(result: Classification, cited: Citations) -> Iterator[str]:
         return
     classes = figures["classes"].values()
     if figures["has_controls"]:
-        yield about_hits(result.plate.design, cited, "Student's t test on the arcsine of the root of each share")
+        yield about_hits(
+            result.plate.design, cited, "Student's t test on the arcsine of the root of each share"
+        )
         yield "Its difference also had to exceed the errors of counting and of the classifier."
         if len(classes) > 1:
             yield f"The rate was divided among {len(classes)} classes."
@@ -83,7 +95,8 @@ def about_plate(result: Classification, cited: Citations) -> Iterator[str]:
         yield f"Z' ({cited('zhang1999zprime')}) was computed from the shares of each plate's control wells."
     if any(one["curves"] for one in classes):
         yield (
-            "A logistic curve with four parameters was fitted to the wells' shares by least squares, with the "
-            "controls' mean as one well of dose 0. The interval of the EC50 is Student's, on its logarithm, and "
-            "shows only how the wells scatter about the curve."
+            "A logistic curve with four parameters was fitted to the wells' shares by least squares, with "
+            "the controls' mean as one well of dose 0. The interval of the EC50 is Student's, on its "
+            "logarithm. For the classifier's errors, the curve was fitted again to the lower and to the "
+            "upper ends of the shares' intervals."
         )

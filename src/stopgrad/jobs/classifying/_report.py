@@ -1,9 +1,7 @@
 """Choose the pictures for the report of a classification, and describe its methods."""
 
-import platform
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from importlib.metadata import version
 from typing import Any
 
 import numpy as np
@@ -20,10 +18,12 @@ from stopgrad.data.usual_names import counted
 from stopgrad.jobs.channel_display import display_of
 from stopgrad.jobs.classifying._classification import Classification
 from stopgrad.jobs.classifying._conditions import divide_alike
+from stopgrad.jobs.classifying._plate_report import about_plate, plate_sections
 from stopgrad.jobs.classifying.class_maps import draw_scenes
 from stopgrad.jobs.counts import WAYS
 from stopgrad.jobs.describing.own_encoder import encoder_behind
-from stopgrad.jobs.provenance import Provenance, last_name
+from stopgrad.jobs.plate_report import about_images
+from stopgrad.jobs.provenance import Provenance, last_name, software
 from stopgrad.methods.citations import Citations, reference
 from stopgrad.report.classified import LABELLED, Content, Picture, Sheet, render
 from stopgrad.report.conclusions import noun_of, unit_of
@@ -73,7 +73,8 @@ def report_of(result: Classification) -> str:
             cited.bibtex,
             result.colours,
             _fields(result),
-            display_of(result.embedded.source),
+            display := display_of(result.embedded.source),
+            plate=plate_sections(result, entries["noun"], display),
         )
     )
 
@@ -168,12 +169,13 @@ def _caption(table: Mapping[str, list[Any]], row: int) -> str:
 def _methods(result: Classification, entries: Mapping[str, Any], way: str, cited: Citations) -> Iterator[str]:
     """Yield the sentences of the paragraph on methods."""
     source, model = result.embedded.source, result.predictions.model
-    libraries = f"Python {platform.python_version()}, PyTorch {version('torch')}, timm {version('timm')}"
     tile, verb = source.settings.tile, "classified" if model.classes else "given a predicted value"
     what = f"{counted(entries['images'], 'tile')} of {tile} pixels" if tile else counted(entries["images"])
     if isinstance(source.images.part.store, Objects):
         what = f"{counted(entries['images'], 'object')}"
-    yield f"In all, {what} were {verb} with stopgrad {VERSION} ({libraries})."
+    yield f"In all, {what} were {verb} with {software()}."
+    if said := about_images(source):
+        yield said
     yield Provenance(cited).describe(encoder_behind(source, result.metadata.description))
     if entries["description"]:
         yield entries["description"]["says"]
@@ -187,6 +189,7 @@ def _methods(result: Classification, entries: Mapping[str, Any], way: str, cited
     if entries["aligned"]:
         yield "It was aligned to these images, assuming that all classes occur in roughly the old shares."
     yield worded(" ".join(_about_figures(entries, way, cited)), entries["noun"], names_in(entries))
+    yield from about_plate(result, cited)
 
 
 def _labels(result: Classification) -> str:

@@ -19,8 +19,8 @@ from stopgrad.jobs.classifying._outputs import OutputFiles
 from stopgrad.jobs.classifying.classified import Classified
 from stopgrad.jobs.classifying.shares import Sums, add_shares
 from stopgrad.jobs.inputs import Data, Inputs, data_changes, job
-from stopgrad.stored.links import real
 from stopgrad.jobs.plates import PlateRequest, Values
+from stopgrad.stored.links import real
 
 
 @job()

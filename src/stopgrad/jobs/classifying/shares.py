@@ -93,11 +93,17 @@ def add_shares(
         is_counted = np.array([name not in without for name in column])
         images = plate.wells[result.embedded.rows][is_counted]
         of_wells = shares_in(tuple(ways["well"]))
-        figures["plate"] = plate_figures(plate.design, of_wells, images, names, len(names) - len(members) == 2)
+        figures["plate"] = plate_figures(
+            plate.design, of_wells, images, names, len(names) - len(members) == 2
+        )
     if len(shares) == len(ways) and (not figures.get("plate", {}).get("has_controls") or chosen.conditions):
         batch = result.embedded.source.settings.batch_column or ""
         figures["comparisons"] = comparisons(
-            result.samples, [name not in without for name in column], classes, lambda one: shares_in(tuple(one)), batch
+            result.samples,
+            [name not in without for name in column],
+            classes,
+            lambda one: shares_in(tuple(one)),
+            batch,
         )
     if predictions.checking is not None:
         figures["found"] = predictions.checking.found(members)

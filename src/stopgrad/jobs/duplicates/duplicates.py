@@ -14,7 +14,7 @@ from stopgrad.data.objects.store import Objects
 from stopgrad.data.splits.partition import SPLIT_NAMES, UNUSED
 from stopgrad.data.tiles.grid import file_of
 from stopgrad.jobs.duplicates._contents import picture, summaries
-from stopgrad.jobs.images import EmbeddedImages, ImageSource
+from stopgrad.jobs.images import EmbeddedImages, ImageSource, columns_of_map
 from stopgrad.jobs.inference import inference_for
 from stopgrad.jobs.inputs import Data, Inputs, job, with_objects
 from stopgrad.jobs.tables import check_table, write_result
@@ -62,6 +62,7 @@ def duplicates(
     ]
     names = ("id", "group", "split", "across_splits", "exact", "score")
     columns = {name: [row[at] for row in rows] for at, name in enumerate(names)}
+    columns |= columns_of_map(source.inputs, columns["id"], names)
     about = embedded.described()
     about["images"] -= len(lost)
     about["skipped"] += [{"path": name, "reason": "cannot be read any more"} for name in lost]

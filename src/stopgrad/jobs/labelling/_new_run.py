@@ -24,6 +24,7 @@ from stopgrad.data.splits.splits_file import Kept
 from stopgrad.errors import UsageError
 from stopgrad.jobs.inputs import Data, changes_of, data_changes
 from stopgrad.jobs.new_runs import each_run_name
+from stopgrad.jobs.plates import NO_PLATE, PlateRequest, channels_of_plate
 from stopgrad.networks.patches import PATCHES
 from stopgrad.runs.lineage import newest
 from stopgrad.runs.time_limit import seconds_of
@@ -39,10 +40,13 @@ _IMPROVED = r"-(refit|finetuned)\d+"
 """The end of the name of a run that the page has improved."""
 
 
-def new_run_for(place: str | Path, data: Data, device: str, **adapting: Any) -> "NewRun | None":
+def new_run_for(
+    place: str | Path, data: Data, device: str, plate: PlateRequest = NO_PLATE, **adapting: Any
+) -> "NewRun | None":
     """Do `NewRun.of` if the first argument of `label` names images; return None if it names a run."""
     if _is_folder_of_images(place):
-        return NewRun.of(place, data, device, **adapting)
+        asked = data_changes(data)
+        return NewRun.of(place, asked | channels_of_plate(Path(place), plate, asked), device, **adapting)
     if given := [name for name, value in adapting.items() if value]:
         raise UsageError(f"--{given[0]}: is for a folder of images, but {place} is a run already")
     return None

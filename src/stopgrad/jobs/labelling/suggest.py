@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 from torch import nn
 
@@ -31,6 +32,7 @@ from stopgrad.jobs.labelling.checks import can_check, next_checks
 from stopgrad.jobs.labelling.commands import described
 from stopgrad.jobs.labelling.directed import next_directed
 from stopgrad.jobs.labelling.labelling import Labelling
+from stopgrad.jobs.plates import PlateRequest, Values
 from stopgrad.jobs.tables import check_table
 from stopgrad.labels.known import KnownLabels
 
@@ -62,7 +64,8 @@ def suggest(
     without: str | Sequence[str] = (), objects: str | Path | None = None,
     find: str | Sequence[str] = (),
     surroundings: str | bool | None = None, measurements: str | Path | None = None,
-    question: str | None = None,
+    question: str | None = None, plate: Any = None, control: Values = None, positive: Values = None,
+    treatment: Values = None,
 ) -> Suggested:  # fmt: skip
     """Write the images to label next into a table, whose column ``label`` is for you to fill.
 
@@ -91,6 +94,7 @@ def suggest(
         surroundings, measurements: for objects, as for `classify`.
         find: a class, or several that count together. ``accuracy`` is then the percent of them to find.
         question: the column of ``out`` to fill, which is added unless it is there; by default ``label``.
+        plate, control, positive, treatment: a plate map and its controls, as for `profile`.
 
     Returns:
         The ids of the ``chosen`` and of the ``random`` images. The former are chosen among the ``ready``
@@ -109,15 +113,17 @@ def suggest(
     if (by or without) and not directed:
         raise UsageError("--by and --without are for --directed N; add it")
     audit = Audit.for_goal(accuracy, find)
+    request = PlateRequest.of(plate, control, positive, treatment)
     with display(not quiet):
         inputs = Inputs.open(run, with_objects(data, objects), labels, device, model=model, lazily=True)
-        inputs = inputs.with_wishes(surroundings, measurements)
-        if (new := new_run_for(run, inputs.data, device, time=time, weights=weights)) is not None:
+        inputs = replace(inputs.with_wishes(surroundings, measurements), plate=request)
+        if (new := new_run_for(run, inputs.data, device, request, time=time, weights=weights)) is not None:
             earlier.refuse(classifier)
             new.adapt()
             inputs = inputs.with_run(new.out).with_data(new.objects)
         inputs = about_question(with_newest_run(inputs, classifier), question)
         source, record = ImageSource.labelled(inputs, writing=True)
+        source.plate()
         afresh = labels is None and bool(record.read().labels.known.all())
         of_subfolders = not record.read().question
         before = [] if afresh else record.tables

@@ -18,7 +18,7 @@ FEATURE = "Cells_Vector_{:03}"
 
 
 class TestedProfile(Tested):
-    """A hit or a candidate also names the one of another compound that it ``resembles``, and their ``cosine``."""
+    """A hit or a candidate also has the most similar one of another compound, and their ``cosine``."""
 
     resembles: str | None
     cosine: float | None
@@ -47,7 +47,9 @@ class Profiles:
     def noun(self) -> str:
         """What a vector describes."""
         settings = self.embedded.source.settings
-        return "object" if objects_of(self.embedded.source.images.part) else "tile" if settings.tile else "field"
+        return (
+            "object" if objects_of(self.embedded.source.images.part) else "tile" if settings.tile else "field"
+        )
 
     @cached_property
     def tested(self) -> list[TestedProfile]:

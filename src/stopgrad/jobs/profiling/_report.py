@@ -30,11 +30,13 @@ def report_of(found: Profiles) -> str:
     """Return the report as HTML."""
     source, screen, noun, cited = found.embedded.source, found.screen, found.noun, Citations(["stopgrad"])
     name = last_name(path_of(source.settings) or source.settings.name)
-    title = escape(f"{name}: {counted(len(found.tested), 'treatment')} in {counted(len(screen.images), 'well')}")
+    title = escape(
+        f"{name}: {counted(len(found.tested), 'treatment')} in {counted(len(screen.images), 'well')}"
+    )
     said = "".join(f"<p>{escape(one)}</p>" for one in conclusions(found.tested, noun))
     facts = (
-        f"From {counted(int(screen.images.sum()), noun)} and the plate map {found.plate.name}, without labels. "
-        f"{counted(int(screen.is_control.sum()), 'well')} are the controls. Replicates agree in: "
+        f"From {counted(int(screen.images.sum()), noun)} and the plate map {found.plate.name}, without "
+        f"labels. {counted(int(screen.is_control.sum()), 'well')} are the controls. Replicates agree in: "
         f"{', '.join(screen.design.by)}. Written on {date.today()}."
     )
     remarks = "".join(note(escape(f"{one[0].upper()}{one[1:]}.")) for one in found.plate.notes)
@@ -86,7 +88,8 @@ def _resemblance(found: Profiles) -> str:
     order = leaves_list(linkage((1 - alike[np.triu_indices(len(names), 1)]).clip(0), "average"))
     reading = (
         "How alike the hits and candidates change the cells: 1 is the same change, 0 an unrelated one, and "
-        f"-1 the opposite. Similar ones stand together. {SAVE}"
+        f"-1 the opposite. Similar ones stand together. Treatments that only thin out the cells resemble "
+        f"each other too. {SAVE}"
     )
     figure = resemblance_map([names[at] for at in order], alike[np.ix_(order, order)])
     return f'<div style="max-width: {460 + 16 * len(names)}px">{panel("", figure, reading, width=480)}</div>'
@@ -97,11 +100,17 @@ def _methods(found: Profiles, cited: Citations) -> Iterator[str]:
     yield f"In all, {counted(int(found.screen.images.sum()), noun)} were profiled with {software()}."
     yield about_images(source)
     yield Provenance(cited).describe(source.loaded.folder.path)
-    whitened = f", whitened by the covariance of the {noun}s within control wells" * (found.screen.scatter < np.inf)
+    whitened = f", whitened by the covariance of the {noun}s within control wells" * (
+        found.screen.scatter < np.inf
+    )
     yield (
         f"The profile of a well was the mean of these {len(found.whitening)} features over its {noun}s"
         f"{whitened}, less the mean of its plate's control wells."
     )
-    yield about_hits(found.screen.design, cited, f"a rotation test ({cited('langsrud2005rotation')}) of Hotelling's statistic with a ridge")
+    yield about_hits(
+        found.screen.design,
+        cited,
+        f"a rotation test ({cited('langsrud2005rotation')}) of Hotelling's statistic with a ridge",
+    )
     if any(one["mean_average_precision"] is not None for one in found.tested):
-        yield f"The mean average precision ({cited('kalinin2025map')}) was by cosine, among each plate's controls."
+        yield f"Mean average precision ({cited('kalinin2025map')}) was by cosine, among a plate's controls."

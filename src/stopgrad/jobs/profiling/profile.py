@@ -84,7 +84,9 @@ def profile(
     if isinstance(request.map, Path) and request.map.resolve() in map(Path.resolve, places.values()):
         raise UsageError(f"--out {out}: this would replace your plate map; choose another name")
     with display(not quiet), listed_once():
-        source = _source(images, data_changes(data, tile=tile, objects=objects), request, device, time, weights)
+        source = _source(
+            images, data_changes(data, tile=tile, objects=objects), request, device, time, weights
+        )
         if (found := source.plate()) is None:
             raise _no_map()
         found.design.check_controls()
@@ -98,7 +100,7 @@ def profile(
                 files.write(places["hits_table"], partial(write_table, columns=profiles.hits_table))
                 files.write(places["report"], partial(write_page, page=page))
     about = profiles.embedded.described()
-    about["notes"] += [*found.notes, *(files.notes if places else ())]
+    about["notes"] = found.with_notes(about["notes"]) + (files.notes if places else [])
     entries = {
         "wells": len(profiles.table["Metadata_Well"]),
         "controls": int(profiles.screen.is_control.sum()),
@@ -136,7 +138,9 @@ def _source(
             plate_for(*request, folder.images.part, folder).design.check_controls()
         new.adapt()
         images, data = new.out, dict(new.objects)
-    return ImageSource.unlabelled(replace(Inputs.open(images, data, device=device, lazily=True), plate=request))
+    return ImageSource.unlabelled(
+        replace(Inputs.open(images, data, device=device, lazily=True), plate=request)
+    )
 
 
 def _no_map() -> UsageError:

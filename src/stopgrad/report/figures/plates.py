@@ -62,7 +62,9 @@ def resemblance_map(names: Sequence[str], cosines: Any) -> Figure:
         "colorbar": {"title": {"text": "cosine", "side": "right"}, "thickness": 12},
     })  # fmt: skip
     axis = {"tickvals": places, "ticktext": shown, "showgrid": False}
-    figure.update_layout(saved_as("resemblance"), xaxis=axis | {"tickangle": -90}, yaxis=axis | {"autorange": "reversed"})
+    figure.update_layout(
+        saved_as("resemblance"), xaxis=axis | {"tickangle": -90}, yaxis=axis | {"autorange": "reversed"}
+    )
     return figure
 
 
@@ -73,7 +75,9 @@ def dose_curve(curve: Mapping[str, Any], line: Any, dose: str, name: str) -> Fig
     if (doses == 0).any():  # a logarithmic axis has no place for them
         figure.add_hline(values[doses == 0].mean(), line={"color": GREY, "dash": "dash", "width": 1.5})
     points = {"x": doses[doses > 0].tolist(), "y": values[doses > 0].round(2).tolist()}
-    figure.add_trace({"type": "scatter", "mode": "markers", "name": "", "marker": {"color": Z, "size": 8}} | points)
+    figure.add_trace(
+        {"type": "scatter", "mode": "markers", "name": "", "marker": {"color": Z, "size": 8}} | points
+    )
     if curve["ec50"] is not None:
         fitted = {"x": line[0].tolist(), "y": (100 * line[1]).round(2).tolist(), "hoverinfo": "skip"}
         figure.add_trace({"type": "scatter", "mode": "lines", "line": {"color": Z}} | fitted)
