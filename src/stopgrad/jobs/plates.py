@@ -136,7 +136,8 @@ def open_plate(
 def plate_for(source: Any, roles: Roles, part: Part, folder: Folder | None) -> Plate:
     """Join a map with some images. A well also counts if none of its fields has an object."""
     found, notes = read_plate_map(source), list[str]()
-    files = np.asarray(part.positions(np.arange(len(part))).get("file", part.ids)).tolist()
+    scenes = part.positions(np.arange(len(part))).get("file")
+    files = part.ids if scenes is None else scenes.tolist()
     every = set(files)
     if (objects := objects_of(part)) is not None:
         every.update(map(objects.files.name, objects.scenes.grounds))

@@ -1,0 +1,204 @@
+"""Hits keep their error rate, and the figures of an assay agree with plain calculations."""
+
+import numpy as np
+import pytest
+from scipy import optimize, stats
+from sklearn.metrics import average_precision_score
+
+from stopgrad.data.plates.design import Roles, design_of
+from stopgrad.data.plates.wells import Well
+from stopgrad.screening.curves import curve_of, z_prime
+from stopgrad.screening.difference import chance_above_zero, p_value
+from stopgrad.screening.hits import Screen
+from stopgrad.screening.profiles import cosines
+from stopgrad.screening.shares import plate_figures
+
+WIDTH = 40
+SPREAD = 1 / np.arange(1, WIDTH + 1)
+"""As on real plates, a few directions hold most of the scatter between wells."""
+EFFECT = np.r_[np.zeros(5), np.ones(9), np.zeros(WIDTH - 14)]
+ROWS, COLUMNS = np.divmod(np.arange(96), 12)
+IS_EDGE = np.isin(ROWS, (0, 7)) | np.isin(COLUMNS, (0, 11))
+IN_ROWS = np.where(np.isin(COLUMNS, (0, 11)), "DMSO", np.char.add("d", (COLUMNS * 2 + ROWS // 4).astype(str)))
+"""Controls in the outer columns, and four replicates below each other."""
+ONE_SIDE = np.where(COLUMNS == 0, "DMSO", np.char.add("d", (COLUMNS * 2 + ROWS // 4).astype(str)))
+DOSES = np.array([0, 0.31, 0.63, 1.25, 2.5, 5, 10, 20, 40, 80])
+
+
+def layout(drugs, plates=("",), **more):
+    places = [f"{'ABCDEFGH'[row]}{column + 1:02}" for row, column in zip(ROWS, COLUMNS, strict=True)]
+    wells = [Well(plate, place) for plate in plates for place in places][: len(drugs)]
+    return design_of(wells, {"drug": list(map(str, drugs)), **more}, Roles())
+
+
+def noise(seed, count=96):
+    return np.random.default_rng(seed).normal(size=(count, WIDTH)) * SPREAD
+
+
+def rows_of(design, values, images=100):
+    screen = Screen(design, values, np.broadcast_to(images, len(values)))
+    return {row["treatment"]: row for row in screen.tested()}
+
+
+def named(verdict, *arguments):
+    return {name for name, row in rows_of(*arguments).items() if row["verdict"] == verdict}
+
+
+@pytest.mark.parametrize("treated", [1, 3])
+def test_p_values_are_uniform_without_an_effect(treated):
+    count = 10 + treated
+    given = np.arange(count) < treated, np.ones((count, 1)), np.eye(count)
+    found = [p_value(noise(seed, count), *given) for seed in range(600)]
+    assert stats.kstest(found, "uniform").pvalue > 0.01
+
+
+def test_the_far_tail_is_that_of_the_f_distribution():
+    assert chance_above_zero(np.r_[[1 / 3] * 3, [-40 / 12] * 12]) == pytest.approx(stats.f.sf(40, 3, 12), rel=0.1)
+
+
+def test_one_number_for_each_well_gives_students_test():
+    values, is_treated = noise(0, 9)[:, :1], np.arange(9) < 3
+    wanted = stats.ttest_ind(values[is_treated, 0], values[~is_treated, 0]).pvalue
+    assert p_value(values, is_treated, np.ones((9, 1)), np.eye(9)) == pytest.approx(wanted)
+
+
+def test_a_real_effect_is_a_hit_wherever_it_lies_and_shuffled_wells_have_none():
+    values = noise(0) + np.isin(IN_ROWS, ("d4", "d13"))[:, None] * EFFECT
+    assert named("hit", layout(IN_ROWS), values) == {"d4", "d13"}
+    assert named("hit", layout(IN_ROWS[::-1]), values[::-1] + 7) == {"d4", "d13"}
+    assert not named("hit", layout(IN_ROWS), np.random.default_rng(0).permutation(values))
+
+
+def test_few_plates_without_an_effect_have_a_hit_even_with_accidents():
+    design, false = layout(IN_ROWS[:48]), 0
+    for seed in range(40):
+        values = noise(seed, 48)
+        values[np.random.default_rng(seed).choice(48, 2)] += 3 * EFFECT * [[1], [-1]]
+        false += bool(named("hit", design, values))
+    assert false <= 2
+
+
+@pytest.mark.parametrize("drugs", [IN_ROWS, ONE_SIDE], ids=["both sides", "one side"])
+@pytest.mark.parametrize(
+    "shape",
+    [COLUMNS / 4, ROWS / 3, (ROWS + COLUMNS) / 6, np.exp(COLUMNS / 8), (COLUMNS - 5.5) ** 2 / 12, 2 * IS_EDGE, 2 * (COLUMNS == 5)],
+    ids=["columns", "rows", "diagonal", "curved", "bowl", "edge", "stripe"],
+)  # fmt: skip
+def test_a_gradient_alone_gives_no_hit(drugs, shape):
+    for seed in range(3):
+        verdicts = {row["verdict"] for row in rows_of(layout(drugs), noise(seed) + shape[:, None] * EFFECT).values()}
+        assert verdicts.isdisjoint({"hit", "candidate"})
+
+
+def test_a_gradient_is_named_and_hides_no_hit():
+    values = noise(1) + COLUMNS[:, None] / 8 * EFFECT + (ONE_SIDE == "d9")[:, None] * np.roll(EFFECT, 12)
+    rows = rows_of(layout(ONE_SIDE), values)
+    assert [name for name, row in rows.items() if row["verdict"] == "hit"] == ["d9"]
+    assert (rows["d22"]["verdict"], rows["d22"]["position"]) == ("position", "columns")
+    assert rows["d22"]["explained"] > 0.8
+
+
+def test_one_compound_beside_its_controls_cannot_be_told_from_a_gradient():
+    design = layout(np.where(COLUMNS == 0, "DMSO", "x"), dose=list(map(str, COLUMNS)))
+    rows = rows_of(design, noise(0) + COLUMNS[:, None] * EFFECT)
+    assert {(row["verdict"], row["position"]) for row in rows.values()} == {("position", "columns")}
+    spread = layout(np.where(np.isin(COLUMNS, (0, 11)), "DMSO", "x"), dose=list(map(str, COLUMNS)))
+    assert len(named("hit", spread, noise(0) + (COLUMNS % 11)[:, None] * EFFECT)) == 10
+
+
+def test_each_plate_has_its_own_controls():
+    drugs = np.tile(np.where(np.isin(COLUMNS, (0, 11)), "DMSO", np.char.add("d", np.arange(96).astype(str))), 2)
+    values = noise(0, 192) + (drugs == "d40")[:, None] * EFFECT
+    rows, shifted = (rows_of(layout(drugs, "pq"), values + far * (np.arange(192) < 96)[:, None]) for far in (0, 9))
+    assert [name for name, row in rows.items() if row["verdict"] == "hit"] == ["d40"]
+    assert [row["p"] for row in shifted.values()] == pytest.approx([row["p"] for row in rows.values()], rel=1e-3)
+
+
+def test_what_cannot_be_told_is_said():
+    drugs = np.where(np.isin(COLUMNS, (0, 11)), "DMSO", np.char.add("d", np.arange(96).astype(str)))
+    values, images = noise(0) + 2 * (drugs == "d40")[:, None] * EFFECT, np.where(drugs == "d41", 0, 100)
+    rows = rows_of(layout(drugs), values, images)
+    assert (rows["d40"]["verdict"], rows["d41"]["verdict"], rows["d41"]["images"]) == ("candidate", "sparse", 0)
+    few = rows_of(layout(["DMSO"] * 3 + ["x"] * 3), noise(0, 6) + 9 * (np.arange(6) > 2)[:, None])
+    assert (few["x"]["verdict"], few["x"]["p"]) == ("too few controls", None)
+
+
+def test_more_cells_are_no_more_wells_and_few_cells_are_no_effect():
+    random, design = np.random.default_rng(0), layout(IN_ROWS)
+    wells = np.repeat(np.arange(96), np.where(IN_ROWS == "d6", 3, 200))
+    vectors = 0.1 * noise(0)[wells] + random.normal(size=(len(wells), WIDTH))
+    rows = Screen.of(design, vectors, wells)[0].tested()
+    assert [(row["treatment"], row["verdict"]) for row in rows if row["verdict"] != "no difference shown"] == [("d6", "sparse")]
+    again = Screen.of(design, np.tile(vectors, (3, 1)), np.tile(wells, 3))[0].tested()
+    assert min(row["q"] for row in again) > 0.05
+
+
+def test_mean_average_precision_is_that_of_scikit_learn():
+    screen = Screen(layout(IN_ROWS), noise(0) + 0.3 * (IN_ROWS == "d4")[:, None] * EFFECT, np.full(96, 100))
+    own, precisions = np.flatnonzero(IN_ROWS == "d4"), []
+    for well in own:
+        others = np.r_[own[own != well], np.flatnonzero(IN_ROWS == "DMSO")]
+        scores = cosines(screen.profiles[[well]], screen.profiles[others])[0]
+        precisions.append(average_precision_score(np.isin(others, own), scores))
+    found = next(row for row in screen.tested() if row["treatment"] == "d4")["mean_average_precision"]
+    assert 0.2 < found == pytest.approx(np.mean(precisions))
+    assert found < 1
+
+
+def hill(dose, low, high, half, slope):
+    return low + (high - low) / (1 + (half / np.maximum(dose, 1e-12)) ** slope)
+
+
+def measured(*parameters, scatter=0.02, seed=0):
+    return hill(DOSES, *parameters) + np.random.default_rng(seed).normal(0, scatter, len(DOSES))
+
+
+@pytest.mark.parametrize("parameters", [(0.05, 0.9, 3, 2), (0.8, 0.1, 6, 1.5)])
+def test_the_ec50_and_its_interval_agree_with_scipy(parameters):
+    values = measured(*parameters)
+    found, covariance = optimize.curve_fit(hill, DOSES, values, parameters)
+    reach = stats.t.ppf(0.975, len(DOSES) - 4) * np.sqrt(covariance[2, 2]) / found[2]
+    curve = curve_of(DOSES, values)
+    assert [curve["low"], curve["ec50"], curve["high"]] == pytest.approx(found[2] * np.exp([-reach, 0, reach]), rel=1e-3)
+    assert curve_of(1e-9 * DOSES[::-1], values[::-1])["ec50"] == pytest.approx(1e-9 * found[2], rel=1e-3)
+
+
+@pytest.mark.parametrize(
+    ("values", "verdict"),
+    [
+        (measured(0.3, 0.3, 3, 2), "flat"),
+        (np.zeros(10), "flat"),
+        (measured(0, 1, 100, 1.5), "unfinished"),
+        (DOSES / 100, "unfinished"),
+        (np.r_[np.zeros(9), 1], "unfinished"),
+        (measured(0, 1, 0.05, 1), "unfinished"),
+    ],
+)
+def test_a_flat_or_unfinished_curve_has_no_ec50(values, verdict):
+    assert [curve_of(DOSES, values)[key] for key in ("verdict", "ec50", "low")] == [verdict, None, None]
+
+
+def test_a_step_lies_anywhere_between_its_doses_and_few_doses_give_no_curve():
+    curve = curve_of(DOSES, 1.0 * (DOSES > 3))
+    assert (curve["low"], curve["high"]) == (2.5, 5)
+    assert curve_of(DOSES[:4], DOSES[:4])["verdict"] == "too few doses"
+
+
+def test_z_prime_is_the_plain_formula():
+    low, high = np.array([0.0, 0.02, 0.04]), np.array([0.8, 0.9, 1])
+    assert z_prime(low, high) == z_prime(high, low) == pytest.approx(1 - 3 * (stats.tstd(low) + stats.tstd(high)) / 0.88)
+    assert z_prime(low[:2], high) is None
+
+
+def test_a_share_is_a_hit_only_beyond_the_classifiers_errors():
+    design = layout(IN_ROWS)
+    shares = 0.1 + 0.01 * noise(0)[:, 0] + 0.2 * (IN_ROWS == "d4")
+
+    def verdict(reach):
+        ends = [{"share": one, "low": one - reach, "high": one + reach} for one in shares]
+        of_wells = {name: {"classes": {"ill": own}} for name, own in zip(design.names, ends, strict=True)}
+        figures = plate_figures(design, of_wells, np.repeat(np.arange(96), 200), ["ill"], False)
+        return [(row["treatment"], row["verdict"]) for row in figures["classes"]["ill"]["tested"][:1]]
+
+    assert verdict(0.03) == [("d4", "hit")]
+    assert verdict(0.2) == [("d4", "within the classifier's errors")]
