@@ -64,6 +64,7 @@ nav:
       - tutorials/classes.ipynb
       - tutorials/study.md
       - tutorials/malaria.md
+      - tutorials/plate.md
       - how_it_works.md
       - limits.md
   - Classify:
@@ -73,6 +74,7 @@ nav:
       - guides/accuracy.md
       - guides/checking.md
       - guides/shares.md
+      - guides/plates.md
       - guides/results.md
       - guides/finetune.md
       - guides/shift.md
@@ -108,6 +110,7 @@ nav:
           - reference/server.md
           - reference/classifier.md
           - reference/results.md
+          - reference/plates.md
           - reference/cascade.md
           - reference/shift.md
       - Data:
@@ -138,6 +141,7 @@ nav:
       - measurements/checking.md
       - measurements/shares.md
       - measurements/objects.md
+      - measurements/plates.md
       - measurements/adapt.md
       - measurements/ablation.md
       - measurements/methods.md

@@ -27,7 +27,11 @@ WELLS = {
 
 
 def changed_fields(drug, dose):
-    return {"poscon": FIELDS, "twin": FIELDS, "=taxol <b>": round(FIELDS / (1 + (1.7 / max(dose, 1e-9)) ** 2))}.get(drug, 0)
+    return {
+        "poscon": FIELDS,
+        "twin": FIELDS,
+        "=taxol <b>": round(FIELDS / (1 + (1.7 / max(dose, 1e-9)) ** 2)),
+    }.get(drug, 0)
 
 
 def write_map(wells=WELLS, name="map.csv"):
@@ -59,7 +63,12 @@ def test_profile_finds_the_hits_and_writes_three_files(run, stopgrad):
     assert {"poscon", "twin", "'=taxol <b> 30"} <= found
     assert found.isdisjoint({"water", "salt", "'=taxol <b> 0.1"})
     assert f"{len(found)} hits among 10 treatments" in ended.out
-    assert list(hits.loc["twin", ["wells", "images", "Compound", "Dose"]]) == ["D04 D06 D08", FIELDS, "twin", 1]
+    assert list(hits.loc["twin", ["wells", "images", "Compound", "Dose"]]) == [
+        "D04 D06 D08",
+        FIELDS,
+        "twin",
+        1,
+    ]
     assert hits.cosine["twin"] > 0.9
 
     features = profiles.filter(regex="^Cells_")
@@ -68,7 +77,13 @@ def test_profile_finds_the_hits_and_writes_three_files(run, stopgrad):
     assert list(profiles.loc[1, ["Metadata_Well", "Metadata_Dose", "Metadata_Count"]]) == ["B03", 0.1, FIELDS]
     assert features[profiles.Metadata_Role == "control"].mean().abs().max() < 1e-4
     page = Path("plate.html").read_text(encoding="utf-8")
-    assert re.findall("<h2>(.*?)</h2>", page) == ["Plate", "Treatments", "Typical fields", "Resemblance", "Methods"]
+    assert re.findall("<h2>(.*?)</h2>", page) == [
+        "Plate",
+        "Treatments",
+        "Typical fields",
+        "Resemblance",
+        "Methods",
+    ]
     assert "taxol &lt;b&gt;" in page
     assert "taxol <b>" not in page
 
@@ -85,7 +100,9 @@ def test_the_order_of_the_map_does_not_matter_and_a_shuffled_one_has_no_hit(run)
 
 def test_classify_gives_z_prime_the_ec50_and_the_maps_columns(run, stopgrad):
     outputs = "--out", "classes.csv", "--counts", "shares.csv", "--report", "result.html"
-    result = stopgrad("classify", run, "--labels", "labels.csv", "--plate", "map.csv", *outputs, "--json").json
+    result = stopgrad(
+        "classify", run, "--labels", "labels.csv", "--plate", "map.csv", *outputs, "--json"
+    ).json
     (name, figures), *others = result["plate"]["classes"].items()
     assert (name, others, result["comparisons"]) == ("round", [], {})
     assert figures["z_prime"]["fields"] > 0.5
@@ -107,7 +124,8 @@ def test_the_run_keeps_the_map_for_every_table_also_after_a_move(run, stopgrad, 
     sg.suggest(run, 2, "asked.csv", plate="map.csv", control="water", quiet=True)
     monkeypatch.chdir(shutil.move(Path.cwd(), Path.cwd().with_name("moved")))
     assert sg.profile("run", quiet=True).controls == 3
-    assert list(sg.search("run", "fields/x_D04_s1.png", count=200, quiet=True).table.query("well == 'D04'").Compound)[0] == "twin"
+    matches = sg.search("run", "fields/x_D04_s1.png", count=300, quiet=True).table
+    assert set(matches.Compound[matches.well == "D04"]) == {"twin"}
     assert "Dose" in sg.duplicates("run", quiet=True).table
     sg.embed("run", "vectors.parquet", quiet=True)
     assert pd.read_parquet("vectors.parquet").set_index("id").Compound["x_B02_s1.png"] == "DMSO"
@@ -165,14 +183,20 @@ def test_the_guides_commands_run_from_a_folder_of_channels_and_masks(stopgrad, t
     monkeypatch.setattr("stopgrad.networks.patches.DRAWN", 4000)
     random, (down, across) = np.random.default_rng(0), np.mgrid[:96, :96]
     mask = (np.hypot(down % 24 - 12, across % 24 - 12) < 6) * (down // 24 * 4 + across // 24 + 1)
-    drugs = {f"{row}{column:02}": drug for row in "BCD" for column, drug in enumerate(("DMSO", "a", "b", "dead", "DMSO"), 2)}
+    drugs = {
+        f"{row}{column:02}": drug
+        for row in "BCD"
+        for column, drug in enumerate(("DMSO", "a", "b", "dead", "DMSO"), 2)
+    }
     for folder in ("fields", "masks"):
         Path(folder).mkdir()
     for well, drug in drugs.items():
         own = mask * (drug != "dead")
         tifffile.imwrite(f"masks/x_{well}_s1_mask.tif", own.astype("uint16"))
         for channel, level in (("w1", 2000), ("w2", 3000 if drug == "a" else 800)):
-            values = 200 + (own > 0) * level * random.uniform(0.9, 1.1, 17)[own] + random.normal(0, 30, own.shape)
+            values = (
+                200 + (own > 0) * level * random.uniform(0.9, 1.1, 17)[own] + random.normal(0, 30, own.shape)
+            )
             tifffile.imwrite(f"fields/x_{well}_s1_{channel}.tif", values.astype("uint16"))
     write_map({well: (drug, 1) for well, drug in drugs.items()}, "plate.csv")
     guide = (ROOT / "docs/guides/plates.md").read_text(encoding="utf-8")

@@ -16,21 +16,23 @@ WANTED = {
     "A01": ("DMSO", "0"), "A02": ("taxol", "1"), "A03": ("taxol", "10"),
     "B01": ("DMSO", "0"), "B02": ("FCCP", "1"), "B03": ("FCCP", "10"),
 }  # fmt: skip
-LIST = "well,drug,dose\n" + "".join(f"{well},{drug},{dose}\n" for well, (drug, dose) in WANTED.items())
+BODY = "".join(f"{well},{drug},{dose}\n" for well, (drug, dose) in WANTED.items())
+LIST = f"well,drug,dose\n{BODY}"
 DRUGS, DOSES = "A,DMSO,taxol,taxol\nB,DMSO,FCCP,FCCP\n", "A,0,1,10\nB,0,1,10\n"
 FORMS = {
     "list": LIST,
     "short names": LIST.replace("A0", "a").replace("B0", "B"),
     "semicolons and a title": "Screen 7;;\n\n" + LIST.replace(",", ";"),
     "a title in two cells": "made by,Ann\n" + LIST + "\nchecked twice\n",
-    "rows and columns": "Row,Column,drug,dose\n" + LIST.partition("\n")[2].replace("A0", "A,").replace("B0", "B,"),
-    "numbered rows": "row,col,drug,dose\n" + LIST.partition("\n")[2].replace("A0", "1,").replace("B0", "2,"),
+    "rows and columns": "Row,Column,drug,dose\n" + BODY.replace("A0", "A,").replace("B0", "B,"),
+    "numbered rows": "row,col,drug,dose\n" + BODY.replace("A0", "1,").replace("B0", "2,"),
     "unusual heading": LIST.replace("well", "Loch"),
     "a row for each field": "Metadata_Well,Metadata_Site,FileName_DNA,Metadata_drug,Metadata_dose\n"
-    + "".join(f"{well},{at},{well}_{at}.tif,{','.join(own)}\n" for well, own in WANTED.items() for at in "12"),
+    + "".join(f"{well},{at},{at}.tif,{','.join(own)}\n" for well, own in WANTED.items() for at in "12"),
     "grids": f"drug,1,2,3\n{DRUGS}\ndose,1,2,3\n{DOSES}",
-    "grids below titles": f"drug:\n,1,2,3,4\n{DRUGS}C,,,,\n\nDose\nrow/col,01,02,03\n{DOSES}".replace("Dose", "dose"),
-    "grids side by side": "drug,1,2,3,,dose,1,2,3\nA,DMSO,taxol,taxol,,A,0,1,10\nB,DMSO,FCCP,FCCP,,B,0,1,10\n",
+    "grids below titles": f"drug:\n,1,2,3,4\n{DRUGS}C,,,,\n\ndose\nrow/col,01,02,03\n{DOSES}",
+    "grids side by side": "drug,1,2,3,,dose,1,2,3\nA,DMSO,taxol,taxol,,A,0,1,10\n"
+    "B,DMSO,FCCP,FCCP,,B,0,1,10\n",
 }  # fmt: skip
 PLATE = {f"{row}{column:02}" for row in "ABCDEFGHIJKLMNOP" for column in range(1, 25)}
 
@@ -52,7 +54,11 @@ def test_every_form_gives_the_same_wells(form, tmp_path):
 
 def test_a_dataframe_is_read_as_a_list_or_a_grid():
     frame = pd.DataFrame(WANTED, ["drug", "dose"]).T.astype({"dose": float})
-    assert as_wanted(read_plate_map(frame)) == as_wanted(read_plate_map(frame.reset_index(names="well"))) == WANTED
+    assert (
+        as_wanted(read_plate_map(frame))
+        == as_wanted(read_plate_map(frame.reset_index(names="well")))
+        == WANTED
+    )
     grid = pd.DataFrame([["DMSO", "a", None]], ["B"], [1, 2, 3])
     assert read_plate_map(grid).cells == {("", "B01"): {"treatment": "DMSO"}, ("", "B02"): {"treatment": "a"}}
 
@@ -60,16 +66,24 @@ def test_a_dataframe_is_read_as_a_list_or_a_grid():
 def test_sheets_name_their_grids_and_a_merged_cell_fills_its_wells(tmp_path):
     def sheet(text, merged=""):
         rows = (
-            "".join(f'<c r="{"ABCD"[at]}{line}" t="inlineStr"><is><t>{cell}</t></is></c>' for at, cell in own if cell)
+            "".join(
+                f'<c r="{"ABCD"[at]}{line}" t="inlineStr"><is><t>{cell}</t></is></c>'
+                for at, cell in own
+                if cell
+            )
             for line, own in enumerate((enumerate(row.split(",")) for row in f",1,2,3\n{text}".split()), 1)
         )
-        return f"<worksheet><sheetData>{''.join(f'<row>{row}</row>' for row in rows)}</sheetData>{merged}</worksheet>"
+        lines = "".join(f"<row>{row}</row>" for row in rows)
+        return f"<worksheet><sheetData>{lines}</sheetData>{merged}</worksheet>"
 
     with zipfile.ZipFile(file := tmp_path / "map.xlsx", "w") as book:
         named = "".join(f'<sheet name="{name}" r:id="{name}"/>' for name in ("drug", "dose"))
         book.writestr("xl/workbook.xml", f'<workbook xmlns:r="r"><sheets>{named}</sheets></workbook>')
         kind = "http://schemas.openxmlformats.org/officeDocument/2006/relationships"
-        links = (f'<Relationship Id="{one}" Type="{kind}/worksheet" Target="worksheets/{one}.xml"/>' for one in ("drug", "dose"))
+        links = (
+            f'<Relationship Id="{one}" Type="{kind}/worksheet" Target="worksheets/{one}.xml"/>'
+            for one in ("drug", "dose")
+        )
         book.writestr("xl/_rels/workbook.xml.rels", f"<Relationships>{''.join(links)}</Relationships>")
         top = f'<Relationship Id="a" Type="{kind}/officeDocument" Target="xl/workbook.xml"/>'
         book.writestr("_rels/.rels", f"<Relationships>{top}</Relationships>")
@@ -80,7 +94,9 @@ def test_sheets_name_their_grids_and_a_merged_cell_fills_its_wells(tmp_path):
 
 
 def test_plates_have_their_own_grids_and_may_share_one(tmp_path):
-    found = read(tmp_path, f"dose,1,2,3\n{DOSES}\nPlate 1\ndrug,1,2,3\nA,x,y,z\n\nPlate 2\ndrug,1,2,3\nA,u,v,w\n")
+    found = read(
+        tmp_path, f"dose,1,2,3\n{DOSES}\nPlate 1\ndrug,1,2,3\nA,x,y,z\n\nPlate 2\ndrug,1,2,3\nA,u,v,w\n"
+    )
     assert found.plates == ["Plate 1", "Plate 2"]
     assert found.of("Plate 2", "A03") == {"drug": "w", "dose": "10"}
 
@@ -93,7 +109,7 @@ def test_plates_have_their_own_grids_and_may_share_one(tmp_path):
         (LIST + "A4,L-744,832,1\n", "line 8: more cells than headings"),
         ("from well,to well,drug\nA01,B01,x\nA02,B02,y\n", "from well, to well all have wells"),
         (f",1,2,3\n{DRUGS}\n,1,2,3\n{DOSES}", "well A01 has the treatment '0', and before that 'DMSO'"),
-        (LIST.partition("\n")[2], "has no wells"),
+        (BODY, "has no wells"),
         ("file,label\na.png,cat\n", "has no wells"),
         ("", "has no wells"),
     ],
@@ -142,7 +158,9 @@ def test_wells_are_found_in_the_names_of_microscopes(name):
     ],
 )
 def test_plates_are_told_apart(name, in_map, wanted):
-    files = {name.format(at, well): Well(plate, well) for at, plate in enumerate(wanted, 1) for well in WANTED}
+    files = {
+        name.format(at, well): Well(plate, well) for at, plate in enumerate(wanted, 1) for well in WANTED
+    }
     assert wells_of(files, PLATE, in_map) == files
 
 
@@ -176,12 +194,19 @@ def design(roles=None, **columns):
 
 def test_replicates_agree_in_all_that_matters_and_nothing_else():
     found = design(
-        Compound="DMSO,dmso,DMSO,taxol,Taxol,taxol,taxol,FCCP,", conc=",,0,1,1.0,1,10,5,", hours="6,6,6,6,6,24,6,6,",
-        replicate="1,2,3,1,2,1,1,1,", solvent="DMSO,DMSO,DMSO,DMSO,DMSO,DMSO,DMSO,DMSO,", tube="a,b,c,d,e,f,g,h,i",
+        Compound="DMSO,dmso,DMSO,taxol,Taxol,taxol,taxol,FCCP,", conc=",,0,1,1.0,1,10,5,",
+        hours="6,6,6,6,6,24,6,6,", replicate="1,2,3,1,2,1,1,1,", solvent="DMSO," * 8, tube="a,b,c,d,e,f,g,h,i",
     )  # fmt: skip
     assert found.by == ["Compound", "conc", "hours"]
     assert found.kinds == ["control"] * 3 + ["treated"] * 5 + ["empty"]
-    names = ["Taxol 1, hours 6", "Taxol 1, hours 6", "Taxol 1, hours 24", "Taxol 10, hours 6", "FCCP, hours 6", ""]
+    names = [
+        "Taxol 1, hours 6",
+        "Taxol 1, hours 6",
+        "Taxol 1, hours 24",
+        "Taxol 10, hours 6",
+        "FCCP, hours 6",
+        "",
+    ]
     assert found.treatments[3:] == names
     assert math.isnan(found.doses[0])
     assert found.doses[3:8] == [1, 1, 1, 10, 5]
@@ -200,7 +225,11 @@ def test_controls_are_named_by_a_value_or_with_their_column():
     columns = {"Dose": "0,0,150,0,2.5", "PosNeg": "0,0,1,0.5,0.5"}
     found = design(Roles(("posneg=0",), ("PosNeg=1.0",)), **columns)
     assert found.treatments == ["control", "control", "positive control", "Dose 0", "Dose 2.5"]
-    for value, said in {"0": "several columns have it", "DMSO": "no well", "dos=0": "no column 'dos'"}.items():
+    for value, said in {
+        "0": "several columns have it",
+        "DMSO": "no well",
+        "dos=0": "no column 'dos'",
+    }.items():
         with pytest.raises(UsageError, match=said):
             design(Roles((value,)), **columns)
     with pytest.raises(UsageError, match="name the untreated wells"):

@@ -53,7 +53,9 @@ def test_p_values_are_uniform_without_an_effect(treated):
 
 
 def test_the_far_tail_is_that_of_the_f_distribution():
-    assert chance_above_zero(np.r_[[1 / 3] * 3, [-40 / 12] * 12]) == pytest.approx(stats.f.sf(40, 3, 12), rel=0.1)
+    assert chance_above_zero(np.r_[[1 / 3] * 3, [-40 / 12] * 12]) == pytest.approx(
+        stats.f.sf(40, 3, 12), rel=0.1
+    )
 
 
 def test_one_number_for_each_well_gives_students_test():
@@ -81,12 +83,15 @@ def test_few_plates_without_an_effect_have_a_hit_even_with_accidents():
 @pytest.mark.parametrize("drugs", [IN_ROWS, ONE_SIDE], ids=["both sides", "one side"])
 @pytest.mark.parametrize(
     "shape",
-    [COLUMNS / 4, ROWS / 3, (ROWS + COLUMNS) / 6, np.exp(COLUMNS / 8), (COLUMNS - 5.5) ** 2 / 12, 2 * IS_EDGE, 2 * (COLUMNS == 5)],
+    [COLUMNS / 4, ROWS / 3, (ROWS + COLUMNS) / 6, np.exp(COLUMNS / 8),
+     (COLUMNS - 5.5) ** 2 / 12, 2 * IS_EDGE, 2 * (COLUMNS == 5)],
     ids=["columns", "rows", "diagonal", "curved", "bowl", "edge", "stripe"],
 )  # fmt: skip
 def test_a_gradient_alone_gives_no_hit(drugs, shape):
     for seed in range(3):
-        verdicts = {row["verdict"] for row in rows_of(layout(drugs), noise(seed) + shape[:, None] * EFFECT).values()}
+        verdicts = {
+            row["verdict"] for row in rows_of(layout(drugs), noise(seed) + shape[:, None] * EFFECT).values()
+        }
         assert verdicts.isdisjoint({"hit", "candidate"})
 
 
@@ -107,18 +112,28 @@ def test_one_compound_beside_its_controls_cannot_be_told_from_a_gradient():
 
 
 def test_each_plate_has_its_own_controls():
-    drugs = np.tile(np.where(np.isin(COLUMNS, (0, 11)), "DMSO", np.char.add("d", np.arange(96).astype(str))), 2)
+    drugs = np.tile(
+        np.where(np.isin(COLUMNS, (0, 11)), "DMSO", np.char.add("d", np.arange(96).astype(str))), 2
+    )
     values = noise(0, 192) + (drugs == "d40")[:, None] * EFFECT
-    rows, shifted = (rows_of(layout(drugs, "pq"), values + far * (np.arange(192) < 96)[:, None]) for far in (0, 9))
+    rows, shifted = (
+        rows_of(layout(drugs, "pq"), values + far * (np.arange(192) < 96)[:, None]) for far in (0, 9)
+    )
     assert [name for name, row in rows.items() if row["verdict"] == "hit"] == ["d40"]
-    assert [row["p"] for row in shifted.values()] == pytest.approx([row["p"] for row in rows.values()], rel=1e-3)
+    assert [row["p"] for row in shifted.values()] == pytest.approx(
+        [row["p"] for row in rows.values()], rel=1e-3
+    )
 
 
 def test_what_cannot_be_told_is_said():
     drugs = np.where(np.isin(COLUMNS, (0, 11)), "DMSO", np.char.add("d", np.arange(96).astype(str)))
     values, images = noise(0) + 2 * (drugs == "d40")[:, None] * EFFECT, np.where(drugs == "d41", 0, 100)
     rows = rows_of(layout(drugs), values, images)
-    assert (rows["d40"]["verdict"], rows["d41"]["verdict"], rows["d41"]["images"]) == ("candidate", "sparse", 0)
+    assert (rows["d40"]["verdict"], rows["d41"]["verdict"], rows["d41"]["images"]) == (
+        "candidate",
+        "sparse",
+        0,
+    )
     few = rows_of(layout(["DMSO"] * 3 + ["x"] * 3), noise(0, 6) + 9 * (np.arange(6) > 2)[:, None])
     assert (few["x"]["verdict"], few["x"]["p"]) == ("too few controls", None)
 
@@ -128,7 +143,9 @@ def test_more_cells_are_no_more_wells_and_few_cells_are_no_effect():
     wells = np.repeat(np.arange(96), np.where(IN_ROWS == "d6", 3, 200))
     vectors = 0.1 * noise(0)[wells] + random.normal(size=(len(wells), WIDTH))
     rows = Screen.of(design, vectors, wells)[0].tested()
-    assert [(row["treatment"], row["verdict"]) for row in rows if row["verdict"] != "no difference shown"] == [("d6", "sparse")]
+    assert [
+        (row["treatment"], row["verdict"]) for row in rows if row["verdict"] != "no difference shown"
+    ] == [("d6", "sparse")]
     again = Screen.of(design, np.tile(vectors, (3, 1)), np.tile(wells, 3))[0].tested()
     assert min(row["q"] for row in again) > 0.05
 
@@ -159,7 +176,9 @@ def test_the_ec50_and_its_interval_agree_with_scipy(parameters):
     found, covariance = optimize.curve_fit(hill, DOSES, values, parameters)
     reach = stats.t.ppf(0.975, len(DOSES) - 4) * np.sqrt(covariance[2, 2]) / found[2]
     curve = curve_of(DOSES, values)
-    assert [curve["low"], curve["ec50"], curve["high"]] == pytest.approx(found[2] * np.exp([-reach, 0, reach]), rel=1e-3)
+    assert [curve["low"], curve["ec50"], curve["high"]] == pytest.approx(
+        found[2] * np.exp([-reach, 0, reach]), rel=1e-3
+    )
     assert curve_of(1e-9 * DOSES[::-1], values[::-1])["ec50"] == pytest.approx(1e-9 * found[2], rel=1e-3)
 
 
@@ -186,7 +205,11 @@ def test_a_step_lies_anywhere_between_its_doses_and_few_doses_give_no_curve():
 
 def test_z_prime_is_the_plain_formula():
     low, high = np.array([0.0, 0.02, 0.04]), np.array([0.8, 0.9, 1])
-    assert z_prime(low, high) == z_prime(high, low) == pytest.approx(1 - 3 * (stats.tstd(low) + stats.tstd(high)) / 0.88)
+    assert (
+        z_prime(low, high)
+        == z_prime(high, low)
+        == pytest.approx(1 - 3 * (stats.tstd(low) + stats.tstd(high)) / 0.88)
+    )
     assert z_prime(low[:2], high) is None
 
 

@@ -62,7 +62,10 @@ def curve_of(doses: Floats, values: Floats) -> Curve:
         return curve
     total = np.sum((values - values.mean()) ** 2)
     error, found, covariance = _best_fit(doses, values, tried) if total > 1e-12 else (total, None, None)
-    if found is None or fdtrc(3, freedom, (total - error) / 3 / max(error / freedom, 1e-300)) > FLAT:
+    if found is None and total > 1e-12:
+        curve["verdict"] = UNCERTAIN
+        return curve
+    if found is None or fdtrc(3, freedom, max(total - error, 0) / 3 / max(error / freedom, 1e-300)) > FLAT:
         curve["verdict"] = IS_FLAT
         return curve
     bottom, top, log_ec50, slope = found.tolist()
@@ -88,7 +91,9 @@ def _best_fit(doses: Floats, values: Floats, tried: Floats) -> tuple[float, Floa
     from scipy.optimize import OptimizeWarning, curve_fit  # slow to import
 
     logs, ends = np.log(tried), [values[doses == one].mean() for one in (doses.min(), doses.max())]
-    bounds = [-np.inf, -np.inf, logs[0] - 7, SLOPES[0]], [np.inf, np.inf, logs[-1] + 7, SLOPES[1]]
+    # a curve that leaves these bounds is unfinished anyway, and its fit would never end
+    least, most = values.min() - np.ptp(values), values.max() + np.ptp(values)
+    bounds = [least, least, logs[0] - 3, SLOPES[0]], [most, most, logs[-1] + 3, SLOPES[1]]
     best: tuple[float, Floats | None, Floats] = (np.inf, None, np.zeros((4, 4)))
     for start in np.quantile(logs, (0.2, 0.5, 0.8)):
         try:

@@ -27,7 +27,7 @@ def p_value(values: Floats, is_treated: Mask, plates: Floats, covariance: Floats
     Args:
         values: (n, D).
         is_treated: (n,). The others are controls.
-        plates: (n, P), 1 for each well's plate. Each has a mean of its own.
+        plates: (n, P), 1 for each well's plate. Each has a mean of its own, unless P is 0.
         covariance: (n, n), between the wells, up to a factor.
     """
     sizes, directions = np.linalg.eigh(covariance)

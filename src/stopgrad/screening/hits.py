@@ -231,7 +231,7 @@ class Screen:
         covariance = np.diag(variances) + block_diag(*(one.covariance for one in expected))
         return _Test(
             p_value(values, is_treated, plates, np.diag(variances)),
-            p_value(placed, is_treated, plates, covariance),
+            p_value(placed, is_treated, plates[:, :0], covariance),
             is_replicated(values, is_treated, plates, variances),
         )
 
