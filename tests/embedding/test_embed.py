@@ -47,7 +47,7 @@ def test_only_new_and_changed_images_are_embedded(out, embed, check, photos, dra
     Image.fromarray(draw(20, 24, 101)).save(photos / "0/new.bmp")
     assert embed(out) == 2
     check(out)
-    assert set(os.listdir()) - {f".{out}.lock"} == {f".{out}.sha256", "photos", out}
+    assert set(os.listdir()) - {f".{out}.lock", f".{out}.writing"} == {f".{out}.sha256", "photos", out}
 
 
 def stop_at_the_second_batch(done, images):

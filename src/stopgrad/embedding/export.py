@@ -20,6 +20,7 @@ from stopgrad.data.files.buckets.clients import Object
 from stopgrad.data.files.caches.file_checks import Ints
 from stopgrad.data.files.receipts import NOT_OURS, VECTORS, Receipt
 from stopgrad.data.files.storage import Place, Url
+from stopgrad.data.files.swap import swapping
 from stopgrad.embedding.cache import VectorCache
 from stopgrad.embedding.importer import import_output, is_among
 from stopgrad.embedding.vector_store import AGAIN, Records, array_bytes
@@ -51,6 +52,8 @@ class VectorExport:
                 folder.mkdir(parents=True, exist_ok=True)
                 with phase(f"Waiting for another command that writes {self._out}", kept=False):
                     stack.enter_context(file_lock(folder / f".{name}.lock"))
+                with swapping([self._out] if isinstance(self._out, Path) else []):
+                    pass  # this completes a swap that was interrupted
                 for dots in (".", ".."):  # what a killed command was writing
                     for file in folder.glob(f"{dots}{glob.escape(name)}.[0-9]*.tmp*"):
                         file.unlink(missing_ok=True)

@@ -6,12 +6,13 @@ written. The rest is the *origin*, in which the writer may say what the file was
 
 import itertools
 import os
-import shutil
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 from stopgrad.data.files.storage import Place, Url, file_digest, stamp_of, whole_output
+from stopgrad.data.files.swap import Ours, swapping, version
 from stopgrad.errors import ReadFailure
 
 NOT_OURS = "was written or changed by something else"
@@ -33,11 +34,6 @@ class Receipt:
         digest, _, origin = self.place.read_bytes().partition(b"\n")
         return origin if digest == file_digest(file).hex().encode() else None
 
-    def write(self, digest: bytes, origin: bytes) -> None:
-        """Record that the file with this `file_digest` is ours."""
-        with whole_output(self.place) as temporary:
-            temporary.write_bytes(receipt_of(digest, origin))
-
     def replace(
         self, write: Callable[[Path], object], origin: bytes = b"", keep: Callable[[], bool] | None = None
     ) -> str | None:
@@ -46,20 +42,33 @@ class Receipt:
         An earlier file is kept if ``keep`` says so, and by default unless it is a table or a map of ours.
         Return its new name.
         """
-        kept = None
-        try:
-            with whole_output(self.file) as temporary:
-                write(temporary)
-                digest = file_digest(temporary)
-                has_content = self.file.is_file() and stamp_of(self.file).size
-                if has_content and (keep or self.is_foreign_or_vectors)():
-                    kept = _back_up(self.file)
-        except OSError:
-            with suppress(OSError):  # through a link, an edit of the file would change its backup too
-                if kept is not None and os.path.samefile(kept, str(self.file)):
-                    os.unlink(kept)
-            raise
-        self.write(digest, origin)
+        if isinstance(file := self.file, Url):
+            return self._upload(file, write, origin, keep or self.is_foreign_or_vectors)
+        with swapping([file]) as swap:
+            write_staged(new := swap.replace(file, ours := Ours()), write, file)
+            receipt = swap.replace(place := Path(str(self.place)), Receipt(place).ours(is_sidecar=True))
+            write_staged(receipt, partial(Path.write_bytes, data=receipt_of(file_digest(new), origin)), place)
+            ours |= self.ours(keep=keep)
+            return next((str(file.with_name(kept.name)) for kept in swap.commit(file).values()), None)
+
+    def ours(self, is_sidecar: bool = False, keep: Callable[[], bool] | None = None) -> Ours:
+        """Return what a `Swap` may delete: a sidecar, an empty file, or one that there is no need to keep."""
+        if not os.path.lexists(file := Path(str(self.file))):
+            return {}
+        then = version(file)
+        return {".": then} if is_sidecar or not then[0] or not (keep or self.is_foreign_or_vectors)() else {}
+
+    def _upload(
+        self, file: Url, write: Callable[[Path], object], origin: bytes, keep: Callable[[], bool]
+    ) -> str | None:
+        kept, names = None, (f"{file}.bak{number or ''}" for number in itertools.count())
+        with whole_output(file) as temporary:
+            write(temporary)
+            receipt = receipt_of(file_digest(temporary), origin)
+            if file.is_file() and stamp_of(file).size and keep():
+                file.copy(Url(kept := next(name for name in names if not Url(name).is_file())))
+        with whole_output(self.place) as temporary:
+            temporary.write_bytes(receipt)
         return kept
 
     def remove(self, is_ours: bool) -> bool:
@@ -84,16 +93,12 @@ def receipt_of(digest: bytes, origin: bytes) -> bytes:
     return digest.hex().encode() + (origin and b"\n" + origin)
 
 
-def _back_up(file: Place) -> str:
-    """Give a file that is about to be replaced a second, free name, and return that."""
-    names = (f"{file}.bak{number or ''}" for number in itertools.count())
-    if isinstance(file, Url):
-        file.copy(Url(kept := next(name for name in names if not Url(name).is_file())))
-        return kept
-    kept = next(name for name in names if not os.path.lexists(name))
-    with suppress(OSError):  # a link needs no space, but not every disk has links
-        if file.lstat().st_nlink == 1 and not file.is_symlink():
-            os.link(file, kept)
-            return kept
-    shutil.copy2(file, kept)
-    return kept
+def write_staged(new: Path, write: Callable[[Path], object], place: Place) -> None:
+    """Let ``write`` make the ``new`` file of a place, and put it on the disk. An error names the place."""
+    try:
+        write(new)
+        with new.open("rb+") as file:
+            os.fsync(file.fileno())
+    except OSError as error:
+        error.filename = error.errno and str(place)
+        raise

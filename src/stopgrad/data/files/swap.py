@@ -2,7 +2,8 @@
 
 What is new is first written into a hidden folder beside its place, its *stage*. A plan then lists all places.
 Only then is all that is old moved into the stages, and after that all that is new out of them. So old and new
-are never in place together, and if a kill falls between these few renamings, `finish` completes the plan.
+are never in place together. No system renames several files in one step, so a second process stands by
+meanwhile, and completes the plan if this one is killed. After a power cut, the next swap does that.
 
 Of what was old, only the files that the caller has named are deleted, and only if they have not changed
 since. Any other goes back to its place, or beside it as ``NAME.bak``.
@@ -12,16 +13,20 @@ import itertools
 import json
 import os
 import shutil
-from collections.abc import Iterator, Mapping
-from contextlib import suppress
+import subprocess
+import sys
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 from stopgrad._utils.files import JsonObject, patiently, write_text
+from stopgrad._utils.locks import file_lock
 from stopgrad._utils.progress import warn
 
 STAGE = ".stopgrad-new"
 """How the name of a stage ends."""
 _OLD, _ABOUT, _PLAN = "old", "about.json", "plan.json"
+_STAND_BY = f"import sys; task = sys.stdin.read(); import {__name__} as swap; swap._take_over(task)"
 
 Ours = dict[str, list[int]]
 """The `version` of each file that may be deleted, by its path below a place; "." for the place itself."""
@@ -34,9 +39,10 @@ def version(file: Path) -> list[int]:
 
 
 class Swap:
-    """Collects the places to change. No other process may change these meanwhile."""
+    """Collects the places to change, while its process holds the ``locks``; see `swapping`."""
 
-    def __init__(self) -> None:
+    def __init__(self, locks: Collection[str]) -> None:
+        self._locks = locks
         self._ours: dict[Path, Ours] = {}
         self._has_new: dict[Path, bool] = {}
 
@@ -61,6 +67,10 @@ class Swap:
         """
         if not (places := sorted(self._ours, key=lambda place: last is not None and place == _real(last))):
             return {}
+        with _standing_by(places, self._locks):
+            return self._commit(places)
+
+    def _commit(self, places: list[Path]) -> dict[Path, Path]:
         plan, moved = _stage(places[-1]) / _PLAN, list[tuple[Path, Path]]()
         for place in places:
             if self._has_new[place]:
@@ -88,20 +98,67 @@ class Swap:
                 finish(place)
 
 
+@contextmanager
+def swapping(outputs: Collection[Path], locks: Collection[Path] = ()) -> Iterator[Swap]:
+    """Context with a `Swap`. Another process with one of the same ``outputs`` or further ``locks`` waits."""
+    names = {os.path.realpath(one) for one in (*locks, *(o.with_name(f".{o.name}.writing") for o in outputs))}
+    with _finished(outputs, names):
+        swap = Swap(names)
+        try:
+            yield swap
+        finally:
+            swap.close()
+
+
+@contextmanager
+def _finished(places: Collection[Path], locks: Collection[str]) -> Iterator[None]:
+    with ExitStack() as stack:
+        for lock in sorted(locks):
+            stack.enter_context(file_lock(Path(lock)))
+        for place in places:
+            finish(place)
+        yield
+
+
+@contextmanager
+def _standing_by(places: Collection[Path], locks: Collection[str]) -> Iterator[None]:
+    """Context in which a process waits for the end of this one. No signal of the terminal reaches it."""
+    with ExitStack() as stack:
+        with suppress(OSError):  # without it, the next swap takes over
+            other = subprocess.Popen(
+                [sys.executable, "-P", "-c", _STAND_BY], stdin=subprocess.PIPE, stdout=subprocess.DEVNULL,
+                bufsize=0, env=os.environ | {"PYTHONPATH": os.pathsep.join(map(str, sys.path))},
+                start_new_session=True, creationflags=getattr(subprocess, "CREATE_NO_WINDOW", 0),
+            )  # fmt: skip
+            assert other.stdin is not None
+            stack.enter_context(other)
+            stack.callback(other.kill)
+            other.stdin.write(json.dumps([list(map(str, places)), list(locks)]).encode())
+        yield
+
+
+def _take_over(task: str) -> None:
+    places, locks = json.loads(task or "[[], []]")
+    with _finished(list(map(Path, places)), locks):
+        pass
+
+
 def finish(place: Path) -> None:
     """Complete the swap of a place if it was interrupted, or else delete what it has left."""
     if not (stage := _stage(place := _real(place))).is_dir():
         return
     places, plan = {place: False}, Path(os.path.normpath(stage / _about(place).get("plan", _PLAN)))
+    kept = list[tuple[Path, Path]]()
     if plan.is_file():
         listed = json.loads(plan.read_bytes()).items()
         planned = {Path(os.path.normpath(plan.parent / way)): has_new for way, has_new in listed}
         if place in planned:
             places = {one: has_new for one, has_new in planned.items() if _stage(one).is_dir()}
-            for move in _moves(places):
-                _rename(*move)
+            for source, target in _moves(places):
+                _rename(source, target)
+                kept += [(source, target)] * (source in places and target.parent == source.parent)
             plan.unlink()
-    for file, name in (pair for one in places for pair in _clear(one)):
+    for file, name in (*kept, *(pair for one in places for pair in _clear(one))):
         warn(f"{file} was changed while its new version was written; it is kept as {name.name}")
 
 

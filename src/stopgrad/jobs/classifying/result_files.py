@@ -15,11 +15,10 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from stopgrad._utils.files import link_or_copy
-from stopgrad._utils.locks import file_lock
 from stopgrad.data.files.buckets.listing import Listing
-from stopgrad.data.files.receipts import NOT_OURS, Receipt, receipt_of
+from stopgrad.data.files.receipts import NOT_OURS, Receipt, receipt_of, write_staged
 from stopgrad.data.files.storage import Place, Url, file_digest, relative, resolved
-from stopgrad.data.files.swap import Ours, Swap, finish, version
+from stopgrad.data.files.swap import Ours, Swap, finish, swapping, version
 from stopgrad.data.usual_names import some
 from stopgrad.errors import ReadFailure
 from stopgrad.jobs.classifying.map_folder import LAYERS, TABLES
@@ -54,8 +53,8 @@ class ResultFiles:
         notes: what the user should know about such files.
     """
 
-    def __init__(self, stack: ExitStack) -> None:
-        self._stack, self.swap = stack, Swap()
+    def __init__(self, stack: ExitStack, swap: Swap) -> None:
+        self._stack, self.swap = stack, swap
         self.written, self.kept, self.notes = set[Place](), dict[Place, str](), list[str]()
         self._folders: list[_ResultFolder] = []
         self._uploads: dict[Url, tuple[Path, bool]] = {}
@@ -84,14 +83,8 @@ class ResultFiles:
         elif folder is not None:
             (new := self._staged(folder) / name).parent.mkdir(parents=True, exist_ok=True)
         else:
-            new = self.swap.replace(place, _ours(place, is_sidecar))
-        try:
-            write(new)
-            with new.open("rb+") as file:
-                os.fsync(file.fileno())
-        except OSError as error:
-            error.filename = error.errno and str(place)
-            raise
+            new = self.swap.replace(place, Receipt(place).ours(is_sidecar))
+        write_staged(new, write, place)
         self.written.add(place)
         if folder is not None:
             folder.written[name] = None if is_sidecar else file_digest(new).hex()
@@ -106,7 +99,7 @@ class ResultFiles:
         """Remove an outdated file, unless anything else has written or changed it."""
         if isinstance(place, Url):
             self._removed.append(place)
-        elif self._around(place)[0] is None and (ours := _ours(place, is_sidecar)):
+        elif self._around(place)[0] is None and (ours := Receipt(place).ours(is_sidecar)):
             self.swap.remove(place, ours)
             if not is_sidecar:
                 self.remove(Receipt(place).place, is_sidecar=True)
@@ -204,23 +197,10 @@ def result_files(outputs: Collection[Path] = (), locks: Collection[Path] = ()) -
     Another call with one of the same ``outputs`` or further ``locks`` waits. The first output is put in
     place last, so it is there only while all others are.
     """
-    with ExitStack() as stack:
-        for lock in sorted(
-            {*locks, *(one.with_name(f".{one.name}.writing") for one in outputs)}, key=os.path.realpath
-        ):
-            stack.enter_context(file_lock(lock))
-        for output in outputs:
-            finish(output)
-        stack.callback((files := ResultFiles(stack)).swap.close)
+    with ExitStack() as stack, swapping(outputs, locks) as swap:
+        files = ResultFiles(stack, swap)
         yield files
         files.commit(next(iter(outputs), None))
-
-
-def _ours(file: Path, is_sidecar: bool) -> Ours:
-    if not os.path.lexists(file):
-        return {}
-    then = version(file)
-    return {".": then} if is_sidecar or not then[0] or not Receipt(file).is_foreign_or_vectors() else {}
 
 
 def _has_receipt(file: Place, name: str, stem: str) -> bool:
