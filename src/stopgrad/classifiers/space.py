@@ -156,7 +156,9 @@ class Space:
             closeness(self.index.units_of(some) @ units, self.locality) @ weights
             for some in rows.split(AT_ONCE)
         ]
-        spread = self.at(others, self.reach).T @ weights
+        shares = (self._weights[others][:, :, None] * weights[:, None]).flatten(0, 1)
+        at_anchors = shares.new_zeros(len(self.reach), weights.shape[1])
+        spread = self.reach.T @ at_anchors.index_add_(0, self._attached[others].flatten(), shares)
         return torch.cat(direct).add_(self.at(rows, spread), alpha=self.locality)
 
     def kernels(self, rows: Tensor, localities: Sequence[float]) -> Tensor:
