@@ -1,5 +1,6 @@
 """The page, the run and the results agree about a project. Commands are taken from the guides as printed."""
 
+import json
 import re
 import shlex
 import shutil
@@ -7,6 +8,10 @@ from pathlib import Path
 
 import pytest
 from playwright.sync_api import expect
+
+import stopgrad as sg
+from stopgrad.explorer import serve
+from stopgrad.jobs.labelling._new_run import REQUEST, NewRun
 
 from ..objects.fields import CENTRES, kind_at, write_study
 from .label_user import (
@@ -26,6 +31,7 @@ from .label_user import (
     press,
     refusal,
     rows,
+    save,
     selected,
     start,
     step,
@@ -45,11 +51,31 @@ def as_printed(stopgrad):
 
     def run(guide, words):
         lines = (GUIDES / f"{guide}.md").read_text("utf-8").splitlines()
-        command = next(line for line in lines if line.startswith("stopgrad classify") and words in line)
+        command = next(line for line in lines if line.startswith("stopgrad ") and words in line)
         ended = stopgrad(*shlex.split(command)[1:])
         assert ended[0] == 0, ended
 
     return run
+
+
+@pytest.fixture(autouse=True)
+def label_as_printed(as_printed, monkeypatch):
+    """Open the page with the first command of a guide, as on the day after it has made its run."""
+
+    def label(run, objects=None, accuracy=None, **_):
+        def served(*given, **named):
+            apart = {"port": 0, "browser": False, "block": False, "accuracy": accuracy}
+            pages.append(real(*given, **named | apart))
+
+        new = NewRun.of("fields" if objects else "photos", objects and {"objects": objects}, "auto", "new")
+        Path(run, REQUEST).write_text(json.dumps(new._request), "utf-8")
+        Path(run, "summary.json").write_text(json.dumps({"run": run}), "utf-8")
+        monkeypatch.setattr(serve, "label", served)
+        as_printed("objects" if objects else "labelling", f"--labels labels.csv --out {run}")
+        return pages.pop()
+
+    real, pages = sg.label, []
+    monkeypatch.setattr(sg, "label", label)
 
 
 def open_cells(start, path="field"):
@@ -62,6 +88,12 @@ def write_results(page):
     page.get_by_role("button", name="Write the results").click()
     until(page, lambda: any(file.stat().st_mtime_ns != before for file in Path().glob("classes.csv")))
     expect(page.get_by_role("link", name="Download the report")).to_be_visible()
+
+
+def labelled(as_printed):
+    """Return the labels in the results of the guide's command."""
+    as_printed("objects", "--report result.html")
+    return {row["id"]: row["label"] for row in rows(CLASSES) if row["label"]}
 
 
 def numbers():
@@ -85,8 +117,8 @@ def test_new_masks_are_kept_by_the_run_and_followed_by_the_page(start, as_printe
     assert all(row["class"] == kind_at(row["file"], row["x"], row["y"]) for row in rows(CLASSES))
 
 
-def test_masks_that_come_back_one_by_one_are_noticed(start):
-    give_objects(3, 30)
+def test_masks_that_come_back_one_by_one_are_noticed(start, as_printed):
+    _, labels = give_objects(3, 30)
     page = open_cells(start)
     shutil.move("masks", "away")
     expect(page.locator(".alarm")).to_contain_text("--objects")
@@ -96,6 +128,9 @@ def test_masks_that_come_back_one_by_one_are_noticed(start):
         expect(summary(page)).to_contain_text(f"{count} labelled")
     expect(summary(page)).not_to_contain_text("not used")
     write_results(page)
+    expect(page.get_by_label("Steps")).to_contain_text("Results written")
+    assert labelled(as_printed) == labels
+    step(page, "Label")
     expect(page.get_by_label("Steps")).to_contain_text("Results written")
 
 
@@ -145,7 +180,7 @@ def test_keeping_one_of_each_group_drops_no_label_and_is_undone(start, as_printe
     assert table() == labels
 
 
-def test_a_finished_audit_hides_no_image(start):
+def test_a_finished_audit_hides_no_image(start, as_printed):
     give_objects(16, 48)
     page = start("check", folder="fields", objects="masks", run="runs/cells", accuracy=70)
     asked = set()
@@ -168,9 +203,10 @@ def test_a_finished_audit_hides_no_image(start):
     step(page, "Check")
     expect(heading(page)).to_contain_text("The table is at least")
     assert heading(page).inner_text() >= statement
+    assert labelled(as_printed)[f"{file}/{place}"] == kind_at(file, x, y)
 
 
-def test_an_answer_is_undone_after_the_masks_were_overwritten(start):
+def test_an_answer_is_undone_after_the_masks_were_overwritten(start, as_printed):
     _, labels = give_objects(3, 16)
     page = open_cells(start, "field?file=f2.png")
     click_in_field(page, CENTRES[5])
@@ -179,15 +215,33 @@ def test_an_answer_is_undone_after_the_masks_were_overwritten(start):
     expect(heading(page)).to_have_text("11 objects")
     press(page, UNDO)
     assert table() == labels
+    undone = labelled(as_printed)
     press(page, REDO)
-    assert len(table()) == len(labels) + 1
+    assert (len(table()), len(labelled(as_printed))) == (len(labels) + 1, len(undone) + 1)
 
 
-def test_the_page_names_the_table_that_it_will_write(start):
+def test_the_page_names_the_table_that_it_will_write(start, as_printed):
     give_objects(3, 16)
-    write_results(page := open_cells(start))
+    page = open_cells(start)
+    labelled(as_printed)
+    write_results(page)
     CLASSES.write_bytes(edited := CLASSES.read_bytes() + b"mine\n")
     expect(page.get_by_label("Files")).to_contain_text("writes classes-fields.csv")
     page.get_by_role("button", name="Write the results").click()
     expect(page.get_by_role("link", name="Download the report")).to_be_visible()
     assert (CLASSES.read_bytes(), len(rows(Path("classes-fields.csv")))) == (edited, 36)
+
+
+def test_rows_that_a_filter_has_removed_come_back_after_further_answers(start, as_printed):
+    give()
+    page = start("grid?name=tumor", run="runs/first")
+    press(page, "Enter")
+    labels, copy = table(), rows()
+    save(copy[3:])
+    expect(summary(page)).to_contain_text(f"{len(labels) - 3} of {COUNT} labelled")
+    click(page, image := next(name for name in tiles(page) if name not in labels))
+    name_it(page, kind(image))
+    page.get_by_role("button", name="Bring back 3 removed labels").click()
+    expect(page.get_by_role("button", name="Leave out")).to_have_count(0)
+    as_printed("classify", "--labels labels.csv")
+    assert table() == table(CLASSES) == labels | {image: kind(image)}

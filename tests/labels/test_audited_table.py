@@ -112,7 +112,7 @@ def test_a_copy_that_has_begun_an_audit_of_its_own_keeps_it(finished, monkeypatc
     shutil.copyfile("labels.csv", "copy.csv")
     with monkeypatch.context() as earlier:  # in which a copy had no audit
         earlier.setattr("stopgrad.labels.copied_audit.store_of_audit", lambda *_: None)
-        earlier.setattr("stopgrad.labels.tracking.table.find_store", lambda *_, **__: None)
+        earlier.setattr("stopgrad.labels.tracking.reader.find_store", lambda *_, **__: None)
         while sg.suggest("run", 20, "copy.csv", labels="copy.csv", accuracy=80).this_table["stage"] != "done":
             fill("copy.csv", kind)
         own = statement(labels="copy.csv")

@@ -206,15 +206,52 @@ def test_answers_are_saved_while_a_spreadsheet_locks_the_table(is_first, monkeyp
     assert (now(page), page.lacking(), page.disputed()) == ("ac...b....", None, {})
 
 
-def test_typed_labels_that_a_second_copy_lacks_are_told_and_come_back_with_their_patients():
+@pytest.fixture
+def patients():
+    """A record whose table has patients but no labels yet, and a copy of that table."""
     FILE.write_text("id,label,patient\n" + "".join(f"{number}.png,,P{number // 2}\n" for number in range(6)))
     (page := opened(FILE, writing=True)).ask({page.row_of["5.png"]: CHOSEN})
-    save(copy := read(FILE), n0="a", n1="b")
+    return page, read(FILE)
+
+
+def test_typed_labels_that_a_second_copy_lacks_are_asked_about_and_come_back_with_their_patients(patients):
+    page, copy = patients
+    save(copy, n0="a", n1="b")
     page.read()
     save(copy, n1=None, n2="a")
-    assert (now(page), "has removed 2 labels" in str(opened(FILE).read().notes)) == ("..a.......", True)
+    assert (now(page), len(page.disputed())) == ("..a.......", 2)
+    page.settle(page.disputed(), use_page=True)
+    labelled = {row["id"]: row["patient"] for row in read(FILE) if row["label"]}
+    assert (now(page), labelled) == ("aba.......", {"0.png": "P0", "1.png": "P0", "2.png": "P1"})
+
+
+@pytest.mark.parametrize(
+    ("then", "disputed"),
+    [({}, 2), ({"n2": "b"}, 2), ({"n0": "b"}, 0), ({"n0": "b", "n2": "b"}, 0), ({"n0": "c"}, 0)],
+)
+def test_a_save_without_any_of_the_earlier_edits_may_be_an_older_copy(page, then, disputed):
+    save(copy := read(FILE), n0="b", n1="b")
+    page.read()
+    save(copy, **then)
+    assert (now(page)[1], len(page.disputed())) == ("a", disputed)
+
+
+@pytest.mark.parametrize("back", [True, False])
+def test_deleted_rows_come_back_with_their_patients_however_many_answers_follow(patients, back):
+    page, _ = patients
+    for number in range(3):
+        answer(page, number, "a")
+    save(read(FILE), n0=None, n1=None, n2="")
+    for number in (1, 4):
+        answer(page, number, "b")
+    os.rename("data/0.png", "data/9.png")
+    page = opened(FILE, writing=True)
+    assert page.removed() == 2
+    page.settle_removals(back)
+    assert (now(page), page.removed()) == (".ba.b....a" if back else ".b..b.....", 0)
+    assert [row["patient"] for row in read(FILE) if row["id"] == "0.png"] == ["P0"] * back
     undo(page)
-    assert {row["id"]: row["patient"] for row in read(FILE) if row["label"]} == {"0.png": "P0", "1.png": "P0"}
+    assert (now(page), page.removed()) == (".b..b.....", 0 if back else 2)
 
 
 def test_decimals_that_a_program_has_added_are_no_edits():
@@ -327,6 +364,8 @@ def test_added_answers_are_not_parsed_again_but_mean_the_same(columns, monkeypat
     for rows in random.permutation(len(record.ids))[:12].reshape(4, 3).tolist():
         record.save(dict(zip(rows, entries, strict=True)), {})
         own, fresh = record.top.read(), opened(FILE, writing=True).top.read()
+        (mark,), store = {row[REVISION] for row in read(FILE)}, record.top.store
+        assert store.number_of(mark) >= store.changed_in(("label", "label"), record.ids[rows[0]]).number
         for part in ("lines", "table", "notes", "placed", "history", "merged", "beside"):
             assert getattr(own, part) == getattr(fresh, part), part
     assert parsed.count(record.top) == 1  # after the classes were new

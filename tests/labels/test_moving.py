@@ -285,6 +285,29 @@ def test_label_continues_the_run_of_a_folder(prepared):
     assert images_of("copy" / new.out) == Path("copy/cells").resolve()
 
 
+def test_a_derived_run_names_its_revision_and_a_copy_of_the_project_goes_on_by_itself():
+    def learned_from(project):
+        """Return how many labels the project had at the revision of the derived run, and has now."""
+        record = record_of(run := Path(project, "runs/refit"))
+        store = record.top.store
+        number = store.number_of(json.loads((run / "labels.path").read_bytes())["revision"])
+        then = [store.at(("label", "label"), name, number) for name in record.ids]
+        return sum(map(bool, then)), len(labels_of(record))
+
+    paint("old/data", range(48))
+    with contextlib.chdir("old"):
+        answer(adapt("data", RUN), {f"{i}.png": "ab"[i // 4 % 2] for i in range(40)}, "labels.csv")
+        sg.refit(RUN, "labels.csv", "runs/refit", quiet=True)
+        answer("runs/refit", {"40.png": "a"})
+    copy_by_zip("old", "copy")
+    answer(f"copy/{RUN}", {"41.png": "a", "42.png": "a"})
+    os.rename("old", "moved")
+    assert (learned_from("moved"), learned_from("copy")) == ((40, 41), (40, 43))
+    undone = record_of("moved/runs/refit", writing=True)
+    assert undone.travel(undone.steps().done[-1].number, back=True).endswith("40.png.")
+    assert (learned_from("moved"), learned_from("copy")) == ((40, 40), (40, 43))
+
+
 def test_real_runs_move_with_their_vectors(monkeypatch):
     paint("old/data", range(48))
     with contextlib.chdir("old"):

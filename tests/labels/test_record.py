@@ -230,7 +230,7 @@ def test_only_labelled_images_are_read_and_only_once(monkeypatch):
     answer(opened("l.csv", writing=True), "0.png", "cat")
     assert labels_of(opened("l.csv")) == {"0.png": "cat"}
     assert rows == [0]
-    monkeypatch.setattr("stopgrad.labels.tracking.table.BEFORE_LABELLING", 5)
+    monkeypatch.setattr("stopgrad.labels.tracking.reader.BEFORE_LABELLING", 5)
     assert len(labels_of(opened(table_of(range(24), coin), writing=True))) == 24
     assert len(rows) == 1 + 5
 

@@ -5,6 +5,7 @@ import os
 import sqlite3
 import subprocess
 import sys
+import tarfile
 from pathlib import Path
 from unittest import mock
 
@@ -14,6 +15,7 @@ import stopgrad as sg
 from stopgrad.errors import UsageError
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inputs import Inputs
+from stopgrad.stored import project
 from stopgrad.stored.project import FILE, ProjectStore
 
 TOPIC, HIDDEN = ("label", "label"), Path(".labels.csv.stopgrad")
@@ -98,11 +100,11 @@ def study(written_by, monkeypatch):
     monkeypatch.chdir("slides")
 
 
-def said():
+def said(table=None, data=None):
     """Return the labels, the draws, the audit and the choices of the project."""
-    record = ImageSource.labelled(Inputs.open("run", None, None, "cpu"))[1]
-    known, table = record.read(), record.audit().table
-    draws = known.lots.tolist(), table.drawn.tolist(), table.index.tolist()
+    record = ImageSource.labelled(Inputs.open("run", data, table, "cpu"))[1]
+    known, fixed = record.read(), (audit := record.audit()) and audit.table
+    draws = known.lots.tolist(), fixed and (fixed.drawn.tolist(), fixed.index.tolist())
     return known.labels.entries(), draws, record.choices(), record.present_order(), record.disputed()
 
 
@@ -125,6 +127,45 @@ def test_old_files_are_read_once_and_stay_as_they_are_even_if_nothing_can_be_wri
     for file in list(before)[1:]:
         file.write_bytes(b"damaged")
     assert said() == in_memory
+
+
+@pytest.mark.parametrize(
+    ("archive", "folder", "table", "data"),
+    [
+        ("labels/07ae715b", ".", "page.csv", "data"),
+        ("stored/a1d1d2ac-project", ".", "todo-labels.csv", None),
+        ("stored/1e8283c5-project", ".", "page-labels.csv", None),
+        ("stored/fdbc0e75-study", "slides", "labels.csv", None),
+        ("stored/e5d77845-study", "cells", "labels.csv", None),
+    ],
+)
+def test_a_kill_during_the_migration_loses_nothing(archive, folder, table, data, tmp_path, monkeypatch):
+    def copied_first(function):
+        def call(*arguments):
+            files = {file.name: file.read_bytes() for file in hidden.glob(f"{FILE}*")}
+            moments.extend([files] * (files not in moments))
+            return function(*arguments)
+
+        return call
+
+    with tarfile.open(Path(__file__).parents[1] / f"{archive}.tar.xz") as packed:
+        packed.extractall(tmp_path, filter="data")
+    monkeypatch.chdir(tmp_path / folder)
+    hidden, moments = Path(f".{table}.stopgrad"), []
+    before = {file: file.read_bytes() for file in (Path(table), *hidden.iterdir())}
+    with monkeypatch.context() as patch:
+        patch.setattr(project, "_has", copied_first(project._has))
+        patch.setattr(project, "_encoded", copied_first(project._encoded))
+        whole = said(table, data)
+    assert whole[0]
+    assert any(f"{FILE}-journal" in files for files in moments)
+    for files in moments:
+        for file in hidden.glob(f"{FILE}*"):
+            file.unlink()
+        for name, content in files.items():
+            (hidden / name).write_bytes(content)
+        assert said(table, data) == whole
+    assert {file: file.read_bytes() for file in before} == before
 
 
 def test_the_labels_of_an_old_table_are_no_step_to_undo(study):

@@ -129,7 +129,7 @@ class LabelPage:
             self.directed,
         )
         finding = (self.images, self.grid, self.members, *browsing.posting)
-        for posted in (*editing, *working, *checking, *finding):
+        for posted in (*editing, self.removals, *working, *checking, *finding):
             checks = [Depends(self._same_table), *[in_place] * (posted != self.retry)]
             router.add_api_route(f"/{posted.__name__}", posted, methods=["POST"], dependencies=checks)
         return router
@@ -368,6 +368,10 @@ class LabelPage:
         with _conflicts():
             self.editor.settle(self.work, decision.ids, decision.use_page, self._who(person))
         return self._reply(person)
+
+    def removals(self, back: bool, person: Person = "") -> dict[str, Any]:
+        """Bring ``back`` the labels that edits of the table have removed, or accept their removal."""
+        return self._reply(person, f"Saved: {self.work.record.settle_removals(back, self._who(person))}.")
 
     def ask(self, wanted: Wanted, person: Person = "") -> dict[str, Any]:
         """Go on with another question, or add one. The state names it as soon as it is open."""

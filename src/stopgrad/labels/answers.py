@@ -11,7 +11,8 @@ from stopgrad.data.usual_names import counted
 from stopgrad.errors import UsageError
 from stopgrad.labels.lots import Draw
 from stopgrad.labels.tracking.lines import Line, class_name
-from stopgrad.labels.tracking.table import Conflict, Said
+from stopgrad.labels.tracking.said import Said
+from stopgrad.labels.tracking.table import Conflict
 from stopgrad.stored.answers import UNNAMED, SignedEntry
 
 _NO_LINE = Line("", "")

@@ -10,14 +10,16 @@ from typing import Any, TypeVar
 from stopgrad._utils.locks import file_lock
 from stopgrad.classifiers.audit import Audit
 from stopgrad.classifiers.labels import CHOSEN, CONFIRMED, DIRECTED, RANDOM, Earlier, Entry
+from stopgrad.data.files.storage import check_writable
 from stopgrad.data.finding.data_names import folder_of
-from stopgrad.data.finding.set_aside import paths_aside, write_aside
+from stopgrad.data.finding.set_aside import FILE as LIST
 from stopgrad.data.labels.tables.sheet import asked_of
 from stopgrad.data.labels.tables.table_columns import heading
 from stopgrad.data.settings import DataSettings
 from stopgrad.data.usual_names import counted
 from stopgrad.errors import UsageError
 from stopgrad.labels.answers import Answering, Refusal, login_name, means_unsure
+from stopgrad.labels.aside import Aside, list_aside
 from stopgrad.labels.audit_file import Audits
 from stopgrad.labels.joining import current
 from stopgrad.labels.known import KnownLabels
@@ -25,12 +27,14 @@ from stopgrad.labels.layers import Finder, Layers
 from stopgrad.labels.lots import Draw
 from stopgrad.labels.places import link_to
 from stopgrad.labels.tracking.choices import Choices
+from stopgrad.labels.tracking.exchange import removed_by_edits
 from stopgrad.labels.tracking.history import History, Origin
 from stopgrad.labels.tracking.lines import Line, check_question, class_name
-from stopgrad.labels.tracking.table import Said, Table
-from stopgrad.labels.undoing import Steps, travel
+from stopgrad.labels.tracking.said import Said
+from stopgrad.labels.tracking.table import Table
+from stopgrad.labels.undoing import Steps, settle_removals, travel
 from stopgrad.stored.answers import UNNAMED, SignedEntry
-from stopgrad.stored.project import ASIDE, AUDIT, CHANNELS, LABEL, PAGE, READING, SAMPLE, ProjectStore
+from stopgrad.stored.project import AUDIT, CHANNELS, LABEL, PAGE, READING, SAMPLE, ProjectStore
 
 KEPT_FOR = 600.0
 """Seconds for which images that one person is shown are offered to no other."""
@@ -58,7 +62,7 @@ class Changing:
         """Return what is known now."""
         raise NotImplementedError
 
-    def _note_inputs(self) -> None:
+    def _note_inputs(self, said: Said) -> None:
         raise NotImplementedError
 
     def _after_change(self) -> None:
@@ -204,14 +208,15 @@ class Changing:
 
     def set_aside(self, change: Callable[[set[str]], set[str]], words: str, person: str = "") -> None:
         """Give the paths that are set aside a ``change``. Their folder lists them for all commands."""
+        if not isinstance(root := folder_of(self.settings), Path):
+            raise UsageError("Only whole files in a folder on this machine can be set aside.")
+        check_writable(root / LIST)
         with self._changing() as (said, _):
-            table = self._table
-            before, after = self._change_aside(change)
-            table.revision(
-                said, more={ASIDE: dict.fromkeys(after - before) | dict.fromkeys(before - after, 1)}
+            (aside := Aside(self._table.store, root)).take_edits()
+            self._table.revision(
+                said, PAGE, person or login_name(), words, aside.changes(change(aside.now()))
             )
-            entries = dict.fromkeys(before - after) | dict.fromkeys(after - before, 1)
-            table.revision(said, PAGE, person or login_name(), words, {ASIDE: entries})
+        list_aside(self._table.folder, root)
 
     def steps(self, person: str = "") -> Steps:
         """Return what a person can undo and redo."""
@@ -222,9 +227,8 @@ class Changing:
     def travel(self, number: int, back: bool, person: str = "") -> str:
         """Undo or redo one of the `steps`, and say what was done; see `undoing.travel`."""
         with self._changing() as (said, _):
-            words, changes = travel(self._table, said, number, back, person or login_name())
-            if aside := changes.get(ASIDE):
-                self._change_aside(lambda paths: paths - aside.keys() | {one for one in aside if aside[one]})
+            words = travel(self._table, said, number, back, person or login_name())
+        list_aside(self._table.folder, folder_of(self.settings))
         return words
 
     def recent(self, count: int, person: str = "") -> list[int]:
@@ -258,6 +262,16 @@ class Changing:
                 self._relabel(said, lines, chosen, self._classes_beside(lines, chosen, said))
             words = f"keeping the {'page' if use_page else 'file'}'s label of {counted(len(chosen), 'image')}"
             self._table.revision(said, PAGE, person or login_name(), words)
+
+    def removed(self) -> int:
+        """Return how many labels editors have removed from the table, unless a person has accepted that."""
+        with self._threads:
+            return len(removed_by_edits(self._table.store, self._table.read().history.question))
+
+    def settle_removals(self, back: bool, person: str = "") -> str:
+        """Bring ``back`` the `removed` labels, or accept their removal. Say what was done."""
+        with self._changing() as (said, _):
+            return settle_removals(self._table, said, back, person or login_name())
 
     def disagreements(self) -> dict[int, tuple[SignedEntry, SignedEntry]]:
         """Return the answer that holds and the other one, for the rows about which two people disagree."""
@@ -340,7 +354,7 @@ class Changing:
                     said.history.choices = said.history.choices or self._earlier_choices
                 if not self.path.exists():
                     self._note_origin(said)
-                self._note_inputs()
+                self._note_inputs(said)
                 table.revision(said)
                 yield said, current(self.finder, self._layers, [*below, said])
             self._after_change()
@@ -408,13 +422,3 @@ class Changing:
         for key in [key for key in by_key if said.beside.get(key) in by_row]:
             del by_key[key]
         by_key |= {self._table.key_for(said, row): one for row, one in by_row.items() if one is not None}
-
-    def _change_aside(self, change: Callable[[set[str]], set[str]]) -> tuple[set[str], set[str]]:
-        """Return the paths that are set aside before and after a change."""
-        if not isinstance(root := folder_of(self.settings), Path):
-            raise UsageError("Only whole files in a folder on this machine can be set aside.")
-        try:
-            write_aside(root, after := change(before := paths_aside(root)))
-        except OSError as error:
-            raise UsageError(f"Not saved: {root}: {error.strerror}") from error
-        return before, after

@@ -10,7 +10,8 @@ from stopgrad.classifiers.audit import Audit
 from stopgrad.errors import UsageError
 from stopgrad.labels.audit_file import Audits
 from stopgrad.labels.tracking.history import store_in
-from stopgrad.labels.tracking.table import Said, Table
+from stopgrad.labels.tracking.said import Said
+from stopgrad.labels.tracking.table import Table
 from stopgrad.stored.answers import AUDITED
 from stopgrad.stored.project import AUDIT, SAMPLE, ProjectStore
 

@@ -11,7 +11,8 @@ from stopgrad.labels.layers import Finder, Layers, columns_of
 from stopgrad.labels.places import link_to
 from stopgrad.labels.tracking.history import Origin
 from stopgrad.labels.tracking.lines import Line
-from stopgrad.labels.tracking.table import Said, Table
+from stopgrad.labels.tracking.said import Said
+from stopgrad.labels.tracking.table import Table
 from stopgrad.stored.answers import SignedEntry
 
 

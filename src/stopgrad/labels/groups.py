@@ -5,7 +5,7 @@ from stopgrad.data.labels.interpreter import one_spelling
 from stopgrad.data.settings import NONE
 from stopgrad.errors import ReadFailure, UsageError
 from stopgrad.labels.layers import Finder, Layers
-from stopgrad.labels.tracking.table import Said
+from stopgrad.labels.tracking.said import Said
 
 Grouping = dict[int, str]
 

@@ -16,7 +16,8 @@ from stopgrad.labels.known import KnownLabels, joined
 from stopgrad.labels.layers import Finder, Layers
 from stopgrad.labels.lots import Draw
 from stopgrad.labels.tracking.lines import Line
-from stopgrad.labels.tracking.table import Said, Table
+from stopgrad.labels.tracking.said import Said
+from stopgrad.labels.tracking.table import Table
 from stopgrad.runs.seen_labels import Learned
 
 

@@ -20,7 +20,10 @@ from stopgrad.labels.defaults import COLUMNS, OF_SHAPES, Defaults
 from stopgrad.labels.folder import Folder
 from stopgrad.labels.places import Places, link_to
 from stopgrad.labels.tracking.history import History, Origin
-from stopgrad.labels.tracking.table import Said, Scope, Table, about_replaced
+from stopgrad.labels.tracking.notes import about_replaced
+from stopgrad.labels.tracking.reader import Scope
+from stopgrad.labels.tracking.said import Said
+from stopgrad.labels.tracking.table import Table
 from stopgrad.migrations.tables import adds_to_run, began_as_copy
 from stopgrad.runs.images import without_columns
 from stopgrad.stored.links import Link, pure

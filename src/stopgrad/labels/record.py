@@ -23,6 +23,7 @@ from stopgrad.data.sources.in_memory import names_in_memory, without_own_labels
 from stopgrad.errors import UsageError
 from stopgrad.labels import sharing
 from stopgrad.labels.answers import Refusal
+from stopgrad.labels.aside import list_aside
 from stopgrad.labels.audit_file import Audits
 from stopgrad.labels.changing import Changing
 from stopgrad.labels.copied_audit import follow_audit
@@ -30,7 +31,7 @@ from stopgrad.labels.copying import take_over
 from stopgrad.labels.defaults import Defaults, is_copy
 from stopgrad.labels.folder import Folder
 from stopgrad.labels.groups import add_groups_of_run
-from stopgrad.labels.inputs import inputs_of, newer_objects
+from stopgrad.labels.inputs import about_other_guesses, inputs_of, newer_objects
 from stopgrad.labels.joining import about_open_questions, known_from, merged
 from stopgrad.labels.known import KnownLabels
 from stopgrad.labels.layers import Finder, Layers
@@ -38,11 +39,13 @@ from stopgrad.labels.lots import keep_draw, read_draw
 from stopgrad.labels.places import Places, are_own
 from stopgrad.labels.tracking.choices import Choices
 from stopgrad.labels.tracking.content import Contents
-from stopgrad.labels.tracking.table import Said, Scope, Table
+from stopgrad.labels.tracking.reader import Scope
+from stopgrad.labels.tracking.said import Said
+from stopgrad.labels.tracking.table import Table
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.runs.seen_labels import Learned
 from stopgrad.runs.whereabouts import keep_objects
-from stopgrad.stored.project import FIRST, INPUTS, SAMPLE
+from stopgrad.stored.project import FIRST, INPUTS, SAMPLE, folder_beside
 from stopgrad.stored.run import RunFolder
 
 
@@ -67,9 +70,10 @@ class Record(Changing):
         restored = sharing.restore(self._places)
         defaults = Defaults.of(loaded, settings, changed, self._places, labels, writing)
         settings, no_table = defaults.settings, isinstance(labels, str) and labels == NONE
-        if own and loaded is not None and settings.objects and "objects" not in changed and not no_table:
-            named = (defaults.given or defaults.last) if labels is None else labels
-            if isinstance(named, str | Path) and (newer := newer_objects(Path(named), settings)):
+        if isinstance(named := (defaults.given or defaults.last) if labels is None else labels, str | Path):
+            list_aside(folder_beside(Path(named)), folder_of(settings))
+            follows = own and loaded is not None and settings.objects and "objects" not in changed
+            if follows and (newer := newer_objects(Path(named), settings)):
                 defaults.notes.append(f"with the objects in {newer}, which {named} has gone on with")
                 settings = settings.but(objects=str(newer))
         if (root := folder_of(settings)) is not None and settings.tile:
@@ -91,6 +95,8 @@ class Record(Changing):
         self.finder = Finder(self.folder, scope, self._places, defaults)
         self._layers = self._find(labels)
         self._layers.notes += [*restored, *defaults.notes]
+        if own and self.top and self.top.tracked:
+            self._layers.notes += about_other_guesses(self.top, self.folder)
         sheet = self.top.read().sheet if self.top else None
         self._question = sheet.question if sheet and sheet.question != sheet.first_question else ""
         self._continued = self._sources()
@@ -284,7 +290,7 @@ class Record(Changing):
         """Let run and project use these masks or boxes when a command names none."""
         with self._threads:
             top = self.top if self.own and self.top and self.top.tracked and exists(self.top.place) else None
-            if top is not None and (changes := inputs_of(top, self.settings)):
+            if top is not None and (changes := inputs_of(top, top.read(), self.folder)):
                 top.keep(changes)
         if self.own and self._loaded is not None and self._loaded.settings.data.objects:
             with suppress(OSError):  # labels can be used where nothing can be written
@@ -339,9 +345,9 @@ class Record(Changing):
     def _said(self) -> list[Said]:
         return [table.read() for table in self._layers.tables]
 
-    def _note_inputs(self) -> None:
+    def _note_inputs(self, said: Said) -> None:
         if self.own and not self._table.store.now(INPUTS):
-            self._table.store.add(inputs_of(self._table, self.settings))
+            self._table.store.add(inputs_of(self._table, said, self.folder))
 
     def _after_change(self) -> None:
         with suppress(OSError):  # the labels are saved, even if the run cannot be written

@@ -2,11 +2,26 @@
 
 from typing import NamedTuple
 
+from stopgrad.data.usual_names import counted
+from stopgrad.labels.aside import with_unlisted
+from stopgrad.labels.tracking.exchange import removed_by_edits
 from stopgrad.labels.tracking.history import BESIDE_TABLE
-from stopgrad.labels.tracking.table import Conflict, Said, Table
-from stopgrad.stored.project import ASIDE, CHOICE, IMAGES, LABEL, PAGE, READ, Changes, ProjectStore, Revision
+from stopgrad.labels.tracking.said import Said
+from stopgrad.labels.tracking.table import Conflict, Table
+from stopgrad.stored.project import (
+    ASIDE,
+    CHOICE,
+    IMAGES,
+    LABEL,
+    PAGE,
+    READ,
+    REMOVALS,
+    Changes,
+    ProjectStore,
+    Revision,
+)
 
-_KINDS = (LABEL, READ, CHOICE, ASIDE[1], *BESIDE_TABLE)
+_KINDS = (LABEL, READ, CHOICE, REMOVALS, ASIDE[1], *BESIDE_TABLE)
 """What an undo takes back. A draw stays, or one could draw until an audit succeeds."""
 
 
@@ -35,11 +50,11 @@ def _is_about(revision: Revision, question: str) -> bool:
     return any(own in (question, "") and kind in _KINDS for own, kind in revision.changes)
 
 
-def travel(table: Table, said: Said, number: int, back: bool, person: str) -> tuple[str, Changes]:
+def travel(table: Table, said: Said, number: int, back: bool, person: str) -> str:
     """Undo or redo a step, within `Table.changing`. What has been changed since is left alone.
 
     Returns:
-        What was done, in words, and its entries.
+        What was done, in words.
 
     Raises:
         Conflict: if another step comes next, as after a change in a second browser tab.
@@ -47,7 +62,7 @@ def travel(table: Table, said: Said, number: int, back: bool, person: str) -> tu
     store, verb = table.store, "Took back" if back else "Did again"
     source, target = Steps.of(store, said.history.question, person)[:: 1 if back else -1]
     if target and target[-1].number == number:  # the request is repeated
-        return f"{verb}: {target[-1].words}.", {}
+        return f"{verb}: {target[-1].words}."
     if not source or (step := source[-1]).number != number:
         raise Conflict("Nothing was changed, because another tab has gone on. Look again.")
     changes: Changes = {IMAGES: {}}
@@ -60,16 +75,31 @@ def travel(table: Table, said: Said, number: int, back: bool, person: str) -> tu
                 if then and key not in store.now(IMAGES):  # it was forgotten with its line
                     changes[IMAGES][key] = store.at(IMAGES, key, number) or store.at(IMAGES, key, number - 1)
     _spare_other_keys(table, said, changes)
-    store.add(changes, PAGE, person, undoes=number if back else -number)
+    store.add(with_unlisted(changes), PAGE, person, undoes=number if back else -number)
     keys = {question: own for (question, kind), own in changes.items() if kind == LABEL}
     if keys or any(kind != ASIDE[1] for _, kind in changes.keys() - {IMAGES}):
         table.show(said, keys)
     done = sum(map(len, keys.values()))
     left = sum(len(own) for (_, kind), own in step.changes.items() if kind == LABEL) - done
     if left and not done:
-        return f"Nothing has changed, since these were changed elsewhere: {step.words}.", changes
+        return f"Nothing has changed, since these were changed elsewhere: {step.words}."
     rest = f" Left as they are, since they were changed elsewhere: {left:,}." if left else ""
-    return f"{verb}: {step.words}.{rest}", changes
+    return f"{verb}: {step.words}.{rest}"
+
+
+def settle_removals(table: Table, said: Said, back: bool, person: str) -> str:
+    """Bring ``back`` the labels that editors have removed, or accept that, within `Table.changing`."""
+    store, topic = table.store, (question := said.history.question, LABEL)
+    removed = removed_by_edits(store, question)
+    changes: Changes = {topic: {}, IMAGES: {}, (question, REMOVALS): {"": len(store.revisions)}}
+    for key, number in removed.items() if back else ():
+        changes[topic][key] = store.at(topic, key, number)
+        changes[IMAGES][key] = store.now(IMAGES).get(key) or store.at(IMAGES, key, number)
+    _spare_other_keys(table, said, changes)
+    labels = counted(len(changes[topic] if back else removed), "label")
+    store.add(changes, PAGE, person, words := f"{'bringing back' if back else 'the removal of'} {labels}")
+    table.show(said, {question: changes[topic]})
+    return words
 
 
 def _spare_other_keys(table: Table, said: Said, changes: Changes) -> None:

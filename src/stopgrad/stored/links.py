@@ -18,7 +18,7 @@ from stopgrad.migrations.links import entries
 Check = Callable[[Path], bool]
 _MARKED_BYTES, _MARKED_LINES, _MOST_CELLS = 2**18, 16, 64
 _OF_BYTES = "crc32:"
-_REVISION = re.compile(rb"(?<=[,;\t])r\d+[a-z]{6}(?=[,;\t\r\n])")
+_REVISION = re.compile(rb"r(?<=[,;\t]r)\d+[a-z]{6}(?=[,;\t\r\n])")
 """A cell that changes with each answer, and so marks nothing."""
 
 
@@ -190,6 +190,7 @@ def _holds(project: Path | None, *places: Path) -> bool:
     return project is not None and all(place.is_relative_to(project) for place in places)
 
 
-def _cells(line: bytes) -> set[str]:
+@lru_cache(2**14)  # an answer of the labelling page changes few lines
+def _cells(line: bytes) -> frozenset[str]:
     cells = (cell.strip(b" \"'") for cell in re.split(rb"[,;\t]", line))
-    return {f"{zlib.crc32(cell):08x}" for cell in cells if cell}
+    return frozenset(f"{zlib.crc32(cell):08x}" for cell in cells if cell)

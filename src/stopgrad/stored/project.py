@@ -45,12 +45,12 @@ Changes = dict[Topic, dict[str, Any]]
 FIRST = "label"
 """The question of the column ``label``. Any other is named by its heading too."""
 LABEL, SECOND, DISPUTED, RULED_OUT, PASSED = "label", "second", "disputed", "not", "passed"
-CHOICE, AUDIT, READ, READING, COPY = "choice", "audit", "read", "reading", "copy"
+CHOICE, AUDIT, READ, READING, COPY, REMOVALS = "choice", "audit", "read", "reading", "copy", "removals"
 """The kinds of entry that each question has; ``docs/reference/formats.md`` explains them."""
 IMAGES, NAMES, ASIDE, SAMPLE, UNMARKED = (
     ("", one) for one in ("image", "name", "aside", "sample", "unmarked")
 )
-INPUTS, CELLS, CHANNELS = ("", "inputs"), ("", "cells"), ("", "channel")
+INPUTS, CELLS, CHANNELS, UNLISTED = (("", one) for one in ("inputs", "cells", "channel", "unlisted"))
 """The topics that all questions share."""
 
 
@@ -128,6 +128,14 @@ class ProjectStore:
         if time.time() - status.st_mtime > _TICK:  # or a further change might leave its time as it is
             self._looked = stamp, mark
         return bool(mark != self.mark)
+
+    def has_any(self, topic: Topic) -> bool:
+        """Whether the file has a value for any key of a topic. It is quicker than `refresh`."""
+        if not os.path.isfile(self.file):
+            return False
+        with self._transaction() as database:
+            query = "SELECT key, value FROM entries WHERE question = ? AND kind = ? ORDER BY revision"
+            return _has(database) and any(dict(database.execute(query, topic).fetchall()).values())
 
     def number_of(self, mark: str) -> int | None:
         """Return the number of a `Revision.mark`; None if it is not of this project."""

@@ -80,6 +80,7 @@ class LabelTable:
         lineages: those of `Export`.
         is_of_tool: whether a labelling tool has written it. Then no subfolder stands in for its labels.
         levels: for each column that names samples, such as plate and well, the cell by image.
+        headings: the column from which each role was read.
     """
 
     columns: dict[str, dict[int, str]] = field(default_factory=dict)
@@ -94,6 +95,7 @@ class LabelTable:
     lineages: dict[str, tuple[str, ...]] = field(default_factory=dict)
     is_of_tool: bool = False
     levels: dict[str, dict[int, str]] = field(default_factory=dict)
+    headings: dict[str, str] = field(default_factory=dict)
 
     @property
     def minus_one(self) -> list[int]:

@@ -81,6 +81,7 @@ class Editor:
                 "unwritten": record.top.failure if record.top and record.lacking() else "",
                 "split": record.split(),
                 "disputed": len(record.disputed()),
+                "removed": record.removed(),
                 "disagreements": len(record.disagreements()),
             }
 

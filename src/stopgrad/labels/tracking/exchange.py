@@ -22,6 +22,7 @@ from stopgrad.stored.project import (
     IMPORT,
     LABEL,
     PAGE,
+    REMOVALS,
     TABLE,
     UNMARKED,
     Changes,
@@ -61,6 +62,7 @@ def merge(sheet: Sheet, store: ProjectStore, name: str | None, contested: Collec
         keys = [key for key, own in now.items() if own[:2] != cells.get(key, _EMPTY)]
         keys += [key for key in cells if key not in now]
         keys += sorted(store.changed_since(topic, begun)) if begun is not None else ()
+        returns, is_edited = dict[str, SignedEntry](), False
         for key in dict.fromkeys(keys):
             own, in_file = now.get(key, _NONE), cells.get(key, _EMPTY)
             if own.by and in_file.label != own.label == plain(in_file.label):  # pandas saves 1 as 1.0
@@ -88,7 +90,10 @@ def merge(sheet: Sheet, store: ProjectStore, name: str | None, contested: Collec
                     new, is_disputed = SignedEntry(*cell), True
                 elif own.entry == base or is_dropped:
                     new = _taken(own, cell)
-                    is_disputed = not is_dropped and _may_be_older(store, topic, key, number, cell)
+                    is_back = own.label != cell.label == (store.at(topic, key, number) or _NONE).label
+                    returns |= {key: own} if is_back and not is_dropped else {}
+                    is_edited |= own.label != cell.label and not is_back
+                    is_disputed = is_back and not is_dropped and _has_gone_on(store, topic, number, own, cell)
                 else:
                     new, is_disputed = _changed_by_both(own, base, cell)
                 if any(new) and key not in store.now(IMAGES):  # its row was gone for a while
@@ -101,6 +106,8 @@ def merge(sheet: Sheet, store: ProjectStore, name: str | None, contested: Collec
             edited |= {key} if new.label != own.label else set()
             if new.entry != in_file:
                 behind.setdefault(question, {})[key] = in_file
+        if len(returns) + is_edited > 1 and _lacks_all_edits(store, question, set(numbers.values()), returns):
+            changes[question, DISPUTED] |= {key: own for key, own in returns.items() if own.label}
     if numbers:
         changes[UNMARKED][""] = None
     changes[CELLS] = _other_cells(sheet)
@@ -123,15 +130,39 @@ def put_back(sheet: Sheet, store: ProjectStore, keys: Mapping[str, Iterable[str]
         for key in own_keys:
             answer = store.now((question, LABEL)).get(key, _NONE)
             if any(answer) and not lines[key]:
-                lines[key].append(at := sheet.add_line(key))
-                for column, cell in store.now(CELLS).get(key, {}).items():
-                    if column in sheet.headings:
-                        sheet.put(at, column, cell)
+                lines[key].append(line_again(sheet, store, key))
             for at in lines[key]:
                 sheet.put(at, question, answer.label)
                 sheet.put(at, asked_of(question), answer.asked)
             touched += lines[key]
     sheet.drop_bare(touched)
+
+
+def line_again(sheet: Sheet, store: ProjectStore, key: str) -> int:
+    """Add the line of a key, with the user's own cells if it has had any. Return its place."""
+    at = sheet.add_line(key)
+    for column, cell in store.now(CELLS).get(key, {}).items():
+        if column in sheet.headings:
+            sheet.put(at, column, cell)
+    return at
+
+
+def removed_by_edits(store: ProjectStore, question: str, only_lately: bool = False) -> dict[str, int]:
+    """Return the keys whose label an editor has removed, each with the last revision that had it.
+
+    Those that a person has accepted are left out. ``only_lately`` ends at stopgrad's last label.
+    """
+    topic, removed = (question, LABEL), dict[str, int]()
+    now, disputed = store.now(topic), store.now((question, DISPUTED))
+    for one in reversed(store.revisions[store.now((question, REMOVALS)).get("", 0) :]):
+        if only_lately and one.source in (PAGE, COMMAND) and topic in one.changes:
+            break
+        for key in one.changes.get(topic, ()) if one.source == TABLE else ():
+            if not now.get(key, _NONE).label and key not in disputed:
+                last, old = store.changed_in(topic, key), store.at(topic, key, one.number - 1)
+                if last is not None and last.source == TABLE and old and old.label:
+                    removed.setdefault(key, one.number - 1)
+    return removed
 
 
 def agree(page: SignedEntry | Entry, table: SignedEntry | Entry) -> bool:
@@ -177,15 +208,29 @@ def _imported(own: SignedEntry, cell: Entry) -> tuple[SignedEntry, bool]:
     return _taken(own, cell), bool(own.by) and not agree(own, cell) and bool(own.label or not cell.label)
 
 
-def _may_be_older(store: ProjectStore, topic: Topic, key: str, number: int, cell: Entry) -> bool:
+def _has_gone_on(store: ProjectStore, topic: Topic, number: int, own: SignedEntry, cell: Entry) -> bool:
     """Whether a cell puts back the label of a revision that is no longer the table's last.
 
     Either a spreadsheet takes back its edit, or this is another copy that has never had it.
     """
-    first, own = store.at(topic, key, number) or _NONE, store.now(topic).get(key, _NONE)
-    if not (own.label and first.label == cell.label != "" and not agree(own, cell)):
+    if not (own.label and cell.label) or agree(own, cell):
         return False
     return any(one.source in (PAGE, COMMAND) and topic in one.changes for one in store.revisions[number:])
+
+
+def _lacks_all_edits(
+    store: ProjectStore, question: str, numbers: Collection[int], returns: Collection[str]
+) -> bool:
+    """Whether a table ``returns`` to its revisions in all cells that were edited, as a second copy would."""
+    for name, saved in store.now((question, COPY)).items():
+        number, key = int(name.partition(" ")[0]), name.partition(" ")[2]
+        if number in numbers and key not in returns:
+            first, now = (
+                store.at((question, LABEL), key, at) or _NONE for at in (number, len(store.revisions))
+            )
+            if first.label != saved.label == now.label:
+                return False
+    return True
 
 
 def _changed_by_both(own: SignedEntry, base: Entry, cell: Entry) -> tuple[SignedEntry, bool]:

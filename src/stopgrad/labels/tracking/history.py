@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable, Mapping, Set
 from contextlib import suppress
 from copy import deepcopy
 from dataclasses import asdict, dataclass, field
-from itertools import chain
+from itertools import chain, islice
 from pathlib import Path
 from typing import Any
 
@@ -102,7 +102,7 @@ class History:
 
     Attributes:
         images: the image that it stands for.
-        names: the id that this image had at first.
+        names: the id that this image had at first, unless that is the key.
         answers: its two cells.
         labels: what its label meant at the last reading.
         unclear: the keys that were answered after their names had passed to other images.
@@ -147,7 +147,7 @@ class History:
         return cls(
             question,
             images=dict(store.now(IMAGES)),
-            names={key: key for key in store.now(IMAGES)} | dict(store.now(NAMES)),
+            names=dict(store.now(NAMES)),
             unclear=set(reading.get("unclear", ())),
             origin=Origin(**reading.get("origin", {})),
             class_order=chosen.get("order", []),
@@ -168,16 +168,12 @@ class History:
         }
         wanted: Changes = {
             IMAGES: self.images,
-            NAMES: {key: name for key, name in self.names.items() if name != key},
+            NAMES: self.names,
             (self.question, CHOICE): {name: value for name, value in chosen.items() if value},
             (self.question, READING): {name: value for name, value in reading.items() if value},
             **{(self.question, kind): getattr(self, name) for name, kind in _KINDS.items()},
         }
-        return {
-            topic: dict.fromkeys(store.now(topic)) | values
-            for topic, values in wanted.items()
-            if values != store.now(topic)
-        }
+        return {topic: _differences(store.now(topic), values) for topic, values in wanted.items()}
 
     @property
     def named_in_page(self) -> set[str]:
@@ -191,8 +187,9 @@ class History:
     def bind(self, key: str, image: Fingerprint | None) -> None:
         """Make a key stand for an image, if that can be recognised."""
         if image is not None:
+            if key not in self.images and image.name != key:
+                self.names.setdefault(key, image.name)
             self.images[key] = image
-            self.names.setdefault(key, image.name)
 
     def forget(self, keys: Set[str]) -> None:
         """Free keys for whichever images have these names."""
@@ -256,3 +253,13 @@ class History:
                 if len(set(names)) == 1 and (len(names) > 1 or names[0] not in before.values()):
                     self.renamed[old] = names[0]
         self.renamed = {old: new for old, new in self.renamed.items() if {old, new} <= classes}
+
+
+def _differences(now: Mapping[str, Any], wanted: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the entries that may differ. Most changes only add keys, which is quick to tell."""
+    count = len(now)
+    if [*wanted][:count] == [*now] and [*wanted.values()][:count] == [*now.values()]:
+        return dict(islice(wanted.items(), count, None))
+    if wanted == now:
+        return {}
+    return dict.fromkeys(now) | dict(wanted)

@@ -99,6 +99,7 @@ def of_sheet(
         lines=[at + 1 for at in body],
     )
     table = interpret(rows, kind, lists=False, one_meaning=settings.options.one_meaning, typed=settings)
+    table.headings = {role: name for role in ("group", "split") if (name := headings[role])}
     table.title = history.origin.question or (
         "label" if sheet.question == FIRST else sheet.title(sheet.question)
     )
@@ -253,7 +254,8 @@ def _under_former_names(tiles: Tiles, contents: Contents, history: History) -> T
 
 def _former_names(contents: Contents, history: History, own: bool) -> list[str]:
     """Return ids that the folder had, unless a short name in the table would then fit two images."""
-    gone = {*history.names.values(), *(contents.of_run if own else ())} - contents.row_of.keys()
+    first = (history.names.get(key, key) for key in history.images)
+    gone = {*first, *(contents.of_run if own else ())} - contents.row_of.keys()
     stems = set(map(_stem, contents.ids)) if gone else set()
     return sorted(name for name in gone if name in history.images or _stem(name) not in stems)
 

@@ -201,7 +201,9 @@ class Placer:
         row_of = self._contents.row_of
         if self._contents.objects is not None:
             return row_of.get(line.name)
-        return row_of.get(line.name if line.name in row_of else history.names.get(line.key, ""))
+        if line.name in row_of or line.key not in history.images:
+            return row_of.get(line.name)
+        return row_of.get(history.names.get(line.key, line.key))
 
     def _find(self, lines: Sequence[Line], history: History) -> None:
         """Look for images where they were last, then under their names, and then anywhere."""

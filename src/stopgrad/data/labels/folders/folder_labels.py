@@ -24,7 +24,7 @@ from stopgrad.data.tiles.grid import file_of
 from stopgrad.data.tiles.store import Tiles
 from stopgrad.data.usual_names import composed, counted, some, spelling
 from stopgrad.errors import UsageError
-from stopgrad.labels.tracking.reader import earlier_classes, read_by_content
+from stopgrad.labels.tracking.data_sets import earlier_classes, read_by_content
 
 PURE = 0.8
 """Folders are no classes if a smaller share of their images has the most common label of their folder."""

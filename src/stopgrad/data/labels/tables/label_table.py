@@ -271,6 +271,7 @@ def _add(
     keys = list(map(heading, header))
     if "asked" in keys and keys.index("asked") not in columns.places.values():
         columns.places["asked"] = keys.index("asked")
+    table.headings |= {role: heading(header[at]) for role, at in columns.places.items() if at < len(header)}
     lines, notes = array("q"), columns.notes
     values: dict[str, list[str]] = {role: [] for role in (*columns.places, *columns.marks)}
     taken = (columns.places["image"], columns.places.get("label"), *columns.marks.get("label", ()))
