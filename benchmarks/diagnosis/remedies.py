@@ -69,7 +69,7 @@ def row(fault: str, flags: str, run: Run) -> dict[str, Any]:
         "rescues": len(run.summary["rescues"]) * (flags == RESCUE),
     }
     print(json.dumps(found), run.path, flush=True)
-    return found
+    return found | {"machine": harness.machine("torch")}
 
 
 def page(rows: list[dict[str, Any]]) -> str:
@@ -83,9 +83,8 @@ def page(rows: list[dict[str, Any]]) -> str:
     )  # fmt: skip
     table = harness.markdown([["fault", "remedy", "verdict", "kNN, %", "untrained", "rescues"], *lines])
     said = f"{worked} of {len(remedies)} suggested commands end above the untrained encoder."
-    return "\n\n".join(
-        [f"`python -m {__spec__.name} --work WORK --write`", harness.machine("torch"), said, table]
-    )
+    machines = dict.fromkeys(one["machine"] for one in rows)
+    return "\n\n".join([f"`python -m {__spec__.name} --work WORK --write`", *machines, said, table])
 
 
 def main() -> None:
