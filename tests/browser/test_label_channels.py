@@ -14,7 +14,20 @@ import stopgrad as sg
 from ..objects.fields import read_rows
 from ..objects.planted import ACROSS, STEP, data_of, write_planted
 from ..objects.real_cells import with_tiny_network
-from .label_user import FILE, check_accessibility, idle, in_field, start, table, until, visit
+from .label_user import (
+    COUNT,
+    FILE,
+    check_accessibility,
+    give,
+    idle,
+    in_field,
+    start,
+    step,
+    table,
+    tiles,
+    until,
+    visit,
+)
 
 __all__ = ["start"]
 
@@ -23,9 +36,9 @@ __all__ = ["start"]
 def made(tmp_path_factory):
     with pytest.MonkeyPatch.context() as patch:
         with_tiny_network(folder := tmp_path_factory.mktemp("stains"), patch)
-        write_planted(folder / "study", "rim", "w3", fields=5)
+        write_planted(folder / "study", {"rim": "w3"}, fields=5)
         sg.adapt(data_of(folder / "study"), folder / "study/run", brief=True, views=1, quiet=True)
-        sg.classify(folder / "study/run", folder / "all.csv", labels=folder / "study/labels.csv", quiet=True)
+        sg.classify(folder / "study/run", folder / "all.csv", labels=folder / "study/rim.csv", quiet=True)
     return folder
 
 
@@ -93,6 +106,44 @@ def test_channels_are_switched_named_and_coloured_in_every_view_and_page(open_, 
     expect(dialog.get_by_label("2<b>GFP: full colour at")).to_have_value(after)
     dialog.get_by_label("Show w3").check()
     until(page, lambda: lights(page, large) == [True, False, True])
+
+
+def test_a_cell_and_each_class_say_what_has_decided_and_the_page_does_not_wait_for_it(open_):
+    page, held = open_("review"), []
+    page.get_by_role("button", name="Enlarge").first.click()
+    why = page.locator(".why")
+    expect(why).to_contain_text("Decided by w3, and by its rim.")
+    expect(why.locator("tr:has(b) th")).to_have_text(["w3", "rim"])
+    check_accessibility(page)
+    page.keyboard.press("Escape")
+
+    page.route("**/reasons?*", lambda route: held.append(route))
+    step(page, "Results")
+    section = page.get_by_label("Reasons")
+    expect(section).to_contain_text("Looking at what the classifier reads")
+    until(page, lambda: held)
+    visit(page, "Your labels")
+    assert tiles(page)
+    step(page, "Results")
+    assert len(held) == 1
+    held[0].continue_()
+    page.unroute("**/reasons?*")
+    expect(section.get_by_text("Decided by w3, and by its rim.")).to_have_count(2)
+    check_accessibility(page)
+
+
+def test_a_photograph_shows_which_of_its_regions_has_decided(start):
+    for number in range(COUNT):
+        pixels = np.random.default_rng(number).integers(0, 70, (32, 32, 3), np.uint8)
+        pixels[24:, :8] += np.uint8(180 * (number % 2))
+        Image.fromarray(pixels).save(f"photos/{number:03}.png")
+    give(30, lambda name: "ab"[int(name) % 2])
+    page = start("review")
+    page.get_by_role("button", name="Enlarge").first.click()
+    expect(page.locator(".squares .clear")).to_have_attribute("title", "bottom left")
+    whole, square = (page.locator(one).bounding_box() for one in (".squares img", ".squares .clear"))
+    place = (square["x"] - whole["x"], square["y"] - whole["y"], square["width"])
+    np.testing.assert_allclose(np.array(place) / whole["width"], (0, 0.75, 0.25), atol=0.03)
 
 
 def test_photographs_have_no_legend_until_a_channel_is_changed(start):

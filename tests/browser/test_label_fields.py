@@ -160,10 +160,6 @@ def test_a_slide_is_zoomed_and_its_objects_are_fetched_for_the_view(start, monke
     save_image("masks/a_cp_masks.png", values)
     page = start("field", folder="fields", objects="masks")
     expect(page.get_by_label("Images", exact=True)).to_contain_text("Only 100 are drawn")
-    for _ in range(50):  # the count can come before the canvas is first painted
-        if colour(page, (800, 600), size).any():
-            break
-        page.wait_for_timeout(200)
     assert abs(colour(page, (800, 600), size) - 60).max() < 4  # from the smaller level
     page.get_by_label("Brighter").check()
     assert abs(colour(page, (800, 600), size) - 180).max() < 12
@@ -224,6 +220,7 @@ def test_a_picture_that_failed_once_is_asked_for_again(start):
     page.keyboard.press(NEXT)
     until(page, lambda: len(held) == 2)
     assert held[0].request.url == held[1].request.url
+    expect(page.locator(".label")).to_have_attribute("aria-busy", "true")  # all other tests wait for that
     expect(page.get_by_text("cannot be read")).to_be_visible()
     held[1].continue_()
     expect(page.get_by_text("cannot be read")).to_have_count(0)

@@ -164,7 +164,7 @@ def test_the_project_keeps_the_choices_for_other_pages_restarts_moves_and_folder
     assert state["undo"] is None
     run = Path("study").rename("moved") / "run"
     assert channels(open_page(run, None)) == kept
-    write_planted("later", fields=1, seed=1)
+    write_planted("later", fields=1)
     for found in (shown_by(run), shown_by(run, data_of("later"))):
         assert (found[1].name, found[1].high, found[3].is_on) == ("my GFP", kept[1]["high"], False)
     other = open_page(run, Path("moved/other.csv"))  # a new table begins with them
@@ -197,7 +197,7 @@ def test_a_picture_has_the_display_that_its_address_names(run):
 def test_the_display_changes_the_report_and_neither_vectors_nor_classes(run):
     def results():
         shutil.rmtree(run / "vectors", ignore_errors=True)
-        sg.classify(run, "classes.csv", labels="study/labels.csv", report="report.html", quiet=True)
+        sg.classify(run, "classes.csv", labels="study/object.csv", report="report.html", quiet=True)
         report = Path("report.html").read_text("utf-8")
         jpeg = base64.b64decode(re.search('data:image/jpeg;base64,(.*?)"', report)[1])
         green = np.median(np.asarray(Image.open(io.BytesIO(jpeg)))[48:80, 48:80, 1])
@@ -205,7 +205,7 @@ def test_the_display_changes_the_report_and_neither_vectors_nor_classes(run):
 
     vectors, table, report, green = results()
     assert "<b>w2</b>" in report
-    page = open_page(run, Path("study/labels.csv"))
+    page = open_page(run, Path("study/object.csv"))
     change(page, key="w3", alone=True, name="<i>actin", low=300, high=1250)
     after = results()
     np.testing.assert_array_equal(after[0], vectors)

@@ -43,6 +43,7 @@ from stopgrad.label_page.background import PAUSE, Background
 from stopgrad.label_page.browsing import Browsing
 from stopgrad.label_page.displays import Displays
 from stopgrad.label_page.fields import Fields
+from stopgrad.label_page.reasons import Reasons
 from stopgrad.label_page.replies import GRID, described, reading, row_named
 from stopgrad.label_page.requests import (
     Change,
@@ -80,6 +81,7 @@ class LabelPage:
         self.background, self.editor, self._slow = Background(work, CLASSES.absolute()), Editor(), Lock()
         self.browsing, self.displays = Browsing(lambda: self.work), Displays()
         self.fields = Fields(lambda: self.work, self.browsing.overview_of, self.displays)
+        self.reasons = Reasons(lambda: self.work, self.browsing, self.displays)
         self._groups: tuple[object, list[dict[str, Any]]] | None = None
         self._threads = torch.get_num_threads()
         data = work.record.settings
@@ -104,6 +106,7 @@ class LabelPage:
             self.image,
             self.duplicates,
             *browsing.getting,
+            *self.reasons.getting,
         )
         for route in (self.summary, self.result, self.is_unsure, *showing, *self.fields.getting):
             router.add_api_route(f"/{route.__name__}", route, dependencies=[in_place])

@@ -31,6 +31,7 @@ from stopgrad.jobs.labelling.quality_scan import QualityScan
 from stopgrad.jobs.searching import query_reading
 from stopgrad.label_page.device_lock import DEVICE
 from stopgrad.label_page.replies import GRID, described, reading, row_named
+from stopgrad.labels.known import KnownLabels
 
 LARGEST = 2**28
 """Bytes of a picture to search by, at most."""
@@ -102,10 +103,7 @@ class Browsing:
         """
         work = self._work()
         overview, row = self.overview_of(work), row_named(work, id)
-        known, rows = overview.known, overview.pool.rows
-        in_sample = RandomSample.of(known.labels, known.lots, known.later).labelled[row]
-        is_test = in_sample or known.labels.asked[row] in (AUDITED, DIRECTED) or row in _audited(work)
-        if is_test or row not in rows:
+        if is_test(work, overview.known, row) or row not in (rows := overview.pool.rows):
             return {"classes": [], "nearest": []}
         place = int(rows.searchsorted(row))
         nearest = described(work, _with_cosines(overview.nearest_labelled(place, NEIGHBOURS)))
@@ -172,6 +170,12 @@ class Browsing:
         if last is None or last.pool is not pool or last.known is not known:
             last = self._overview = Overview(pool, known, last)
         return last
+
+
+def is_test(work: Labelling, known: KnownLabels, row: int) -> bool:
+    """Return whether the label of an image tests the classifier."""
+    in_sample = RandomSample.of(known.labels, known.lots, known.later).labelled[row]
+    return bool(in_sample or known.labels.asked[row] in (AUDITED, DIRECTED) or row in _audited(work))
 
 
 def _order(work: Labelling) -> str:

@@ -26,7 +26,7 @@ class Displays:
 
     def state(self, work: Labelling) -> dict[str, Any]:
         """Return the ``channels``, the name under which they are ``shown``, and whether that ``is_plain``."""
-        display = self._now(work)
+        display = self.now(work)
         looks = [(one.colour, one.low, one.high, one.is_on, one.span) for one in display.channels]
         name = hashlib.sha256(repr(looks).encode()).hexdigest()[:12]
         with self._lock:
@@ -37,14 +37,15 @@ class Displays:
         """Return the display of some `state`, or else the present one."""
         display = self._named.get(shown)
         fits = display is not None and len(display.channels) == work.record.images.part.channels
-        return display if display is not None and fits else self._now(work)
+        return display if display is not None and fits else self.now(work)
 
     def change(self, work: Labelling, wanted: ChannelChange, person: str) -> None:
         """Save a change. What another page has chosen for other channels or fields stays."""
         default, before = self._beginning(work)
         work.record.change_channels(lambda chosen: _changed(default, chosen or before, wanted), person)
 
-    def _now(self, work: Labelling) -> ChannelDisplay:
+    def now(self, work: Labelling) -> ChannelDisplay:
+        """Return the present display."""
         default, before = self._beginning(work)
         return default.changed(work.record.channels() or before)
 

@@ -17,6 +17,7 @@ from stopgrad.report.channels import channel_legend
 from stopgrad.report.conclusions import difference_table, found_table, noun_of, unit_of
 from stopgrad.report.figures.samples import condition_panels, share_panels, value_boxes
 from stopgrad.report.page import frame, panel, section
+from stopgrad.report.reasons import reasons_section
 from stopgrad.report.sections import note, table, text
 
 PANELS, MOST_POINTS, MOST_CELLS = 12, 40_000, 4000
@@ -60,6 +61,7 @@ class Content(NamedTuple):
     display: ChannelDisplay | None = None
     plate: Mapping[str, str] = {}
     """The HTML of the plate for each class."""
+    reasons: JsonObject | None = None
 
     def noun(self, way: str) -> str:
         """Return what a sample is called."""
@@ -79,6 +81,7 @@ def render(content: Content) -> str:
             if drawn
         ),
         section("accuracy", "Accuracy", _accuracy(content)),
+        *reasons_section(content.reasons, lambda name: _named(content, name)),
         section("classes", "Classes" if content.result["classes"] else "Images by value", _classes(content)),
         *([section("fields", "Marked fields", _fields(content))] if content.fields else []),
     ]

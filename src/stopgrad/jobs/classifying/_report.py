@@ -19,6 +19,7 @@ from stopgrad.jobs.channel_display import display_of
 from stopgrad.jobs.classifying._classification import Classification
 from stopgrad.jobs.classifying._conditions import divide_alike
 from stopgrad.jobs.classifying._plate_report import about_plate, plate_sections
+from stopgrad.jobs.classifying._reasons import reasons_of
 from stopgrad.jobs.classifying.class_maps import draw_scenes
 from stopgrad.jobs.counts import WAYS
 from stopgrad.jobs.describing.own_encoder import encoder_behind
@@ -75,6 +76,7 @@ def report_of(result: Classification) -> str:
             _fields(result),
             display := display_of(result.embedded.source),
             plate=plate_sections(result, entries["noun"], display),
+            reasons=reasons_of(result),
         )
     )
 

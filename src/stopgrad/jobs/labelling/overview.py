@@ -7,7 +7,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from stopgrad.classifiers.classifier import fit_from
+from stopgrad.classifiers.classifier import Fit, fit_from
 from stopgrad.classifiers.earlier import prior_of
 from stopgrad.classifiers.held_out import HeldOut, correction, hold_out
 from stopgrad.classifiers.labels import Labels
@@ -67,14 +67,14 @@ class Overview:
     @cached_property
     def guesses(self) -> Guesses:
         """The classes of all images."""
-        labels, held = self._inside.labels, self._held
+        labels, fit = self._inside.labels, self.fit
         index, is_open = torch.from_numpy(labels.index), torch.from_numpy(~labels.known)
         confidence = torch.full(index.shape, torch.nan)
         if (scores := self._scores(torch.arange(len(index)))) is None:
             return Guesses(labels.classes, index, confidence)
         scores = self._inside.without_refused(scores)
-        if held is not None:
-            confidence = fit_from(labels, held).confidence(lead(scores)).where(is_open, torch.nan)
+        if fit is not None:
+            confidence = fit.confidence(lead(scores)).where(is_open, torch.nan)
         return Guesses(labels.classes, scores.argmax(1).where(is_open, index), confidence)
 
     def likeliest(self, place: int) -> list[str]:
@@ -101,6 +101,11 @@ class Overview:
             return torch.cat([held.solution.scores(held.space, some) for some in batches])
         prior = prior_of(space, self._inside.labels)
         return None if prior is None else torch.cat([prior.scores(space.vectors[some]) for some in batches])
+
+    @cached_property
+    def fit(self) -> Fit | None:
+        """The classifier, if the labels here allow one."""
+        return None if self._held is None else fit_from(self._inside.labels, self._held)
 
     @cached_property
     def _held(self) -> HeldOut | None:

@@ -3,6 +3,7 @@ import { make } from "../page.js";
 import { Channels } from "./channels.js";
 import { button, buttons, link, named, note, showDialog } from "./elements.js";
 import { isBlind, picture, pictureAddress } from "./picture.js";
+import { why } from "./reasons.js";
 import { pageAddress, store } from "./store.js";
 
 const SIDE = 2048;
@@ -13,10 +14,10 @@ const neighbour = (one) => make(
 );
 
 /** An element that fills itself, or stays empty if there is nothing to say. */
-function explanation(image) {
+function explanation(image, signal) {
   const element = make("div", { className: "explanation", role: "status" });
   const fill = ({ classes: [best, second], nearest }) => element.append(
-    ...(best ? [make("p", {}, "Likeliest class: ", named(best), ". Second best: ", named(second), ".")] : []),
+    ...(best ? [make("p", {}, "Likeliest class: ", named(best), ". Second best: ", named(second), "."), why(image, signal)] : []),
     ...(nearest.length ? [note(`The nearest labelled ${store.state.noun}s`), make("div", { className: "small-pictures" }, ...nearest.map(neighbour))] : []),
   );
   if (!isBlind(image)) store.get("explanation", { id: image.id }).then(fill, (error) => element.append(note(error.message)));
@@ -39,7 +40,7 @@ export function enlarge(image) {
       link(`Similar ${store.state.noun}s`, pageAddress("search", { id }), { hidden: isBlind(image) }),
       link("Show in its field", pageAddress("field", { id }), { hidden: isBlind(image) || store.state.noun !== "object" }),
     ),
-    make("div", { className: "beside" }, large, channels.form, explanation(image)), make("div", { className: "about" }, note(id), channels.legend),
+    make("div", { className: "beside" }, large, channels.form, explanation(image, closed.signal)), make("div", { className: "about" }, note(id), channels.legend),
   );
   dialog.addEventListener("close", () => closed.abort());
   store.addEventListener("change", () => channels.draw(), { signal: closed.signal });

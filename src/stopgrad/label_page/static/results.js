@@ -2,6 +2,7 @@
 import { copier, make } from "../page.js";
 import { statements } from "./accuracy.js";
 import { button, buttons, link, named, note, number, redraw, sentence, worded, write } from "./elements.js";
+import { Reasons } from "./reasons.js";
 import { Shares } from "./shares.js";
 import { address, pageAddress, store } from "./store.js";
 
@@ -77,6 +78,7 @@ class Improving {
 
 export class Results {
   shares = new Shares();
+  reasons = new Reasons();
   improving = new Improving();
 
   constructor() {
@@ -93,13 +95,14 @@ export class Results {
         buttons(this.write, make("label", {}, this.folders, worded(" Also copy the images into a folder for each class"))), this.written,
         make("details", { className: "note" }, make("summary", { textContent: "As a command" }), this.command, copier("Copy the command", () => store.summary.command)),
       ),
-      make("section", { ariaLabel: "Accuracy" }, make("h2", {}, "Accuracy"), this.accuracy, this.classes), this.shares.element, this.improving.element,
+      make("section", { ariaLabel: "Accuracy" }, make("h2", {}, "Accuracy"), this.accuracy, this.classes), this.shares.element, this.reasons.element, this.improving.element,
     );
   }
 
   draw() {
     const { classifying, classified, outdated, without } = store.state, isWritten = classified && !outdated;
     this.shares.draw();
+    this.reasons.draw();
     Object.assign(this.write, { disabled: store.classes.length < 2, className: isWritten ? "" : "main" });
     write(this.write.words, classified ? "Write the results again" : "Write the results");
     if (!classifying) this.folders.disabled = Boolean(classified?.folders); // they are renewed with every table

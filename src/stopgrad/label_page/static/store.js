@@ -114,8 +114,8 @@ class Store extends EventTarget {
     while (this.isChanging) await new Promise((resolve) => { this.addEventListener("change", resolve, { once: true }); });
   }
 
-  get(path, query) {
-    return ask(address(path, query), undefined, { headers: { "x-person": encodeURIComponent(this.person) } });
+  get(path, query, signal) {
+    return ask(address(path, query), signal, { headers: { "x-person": encodeURIComponent(this.person) } });
   }
 
   /** Posts a file, or anything else as JSON. */

@@ -24,11 +24,15 @@ export class Source {
   panel = []; // elements in its place while it is empty
   hasCaptions = false;
   settles = false; // whether an answer ends a disagreement between two people
-  isBusy = false; // with more than `find`
 
   /** `grid` has the `selection` on the screen, and `go` to show this source with another query. */
   constructor(query, grid) {
     Object.assign(this, { query, grid });
+  }
+
+  /** With more than `find`. As a field, it would hide the getter of a subclass. */
+  get isBusy() {
+    return false;
   }
 
   async find() {
