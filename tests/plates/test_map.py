@@ -9,7 +9,7 @@ import pytest
 from stopgrad.data.plates.design import Roles, design_of
 from stopgrad.data.plates.doses import doses_of
 from stopgrad.data.plates.plate_map import read_plate_map
-from stopgrad.data.plates.wells import Well, wells_of
+from stopgrad.data.plates.wells import Well, plates_among, wells_of
 from stopgrad.errors import UsageError
 
 WANTED = {
@@ -132,6 +132,7 @@ def test_a_map_that_leaves_doubt_is_refused(text, said, tmp_path):
         "Well{r}{c:02}_Point{r}{c:02}_000{f}_Seq0003.tif",
         "{r}{c}--W00007--P0000{f}--Z00000--T00000--DAPI.tif",
         "Channel1-{n}{c}-{r}-{c:02}-0{f}.bmp",
+        "my_plate_{r}{c:02}_s{f}.tif",
         "P1_{r}{c:02}_F0{f}_C01.tif",
         "field{f}_{r}{c:02}.png",
         "{r}{c:02}/{f}.png",
@@ -154,6 +155,7 @@ def test_wells_are_found_in_the_names_of_microscopes(name):
         ("P0{}_{}.tif", ["1", "2"], ["1", "2"]),
         ("BR00{}__2020/{}.tif", ["BR001", "BR002", "BR0011"], ["BR001", "BR002"]),
         ("run{}/x_{}.tif", [], ["run1", "run2"]),
+        ("BR0011699{}/{}.tif", [], ["BR00116991", "BR00116992"]),
         ("{1}_plate{0}.tif", [], ["plate1", "plate2"]),
     ],
 )
@@ -164,12 +166,20 @@ def test_plates_are_told_apart(name, in_map, wanted):
     assert wells_of(files, PLATE, in_map) == files
 
 
-def test_time_points_are_no_replicates():
-    files = [f"TimePoint_{time}/x_{well}.tif" for time in "12" for well in WANTED]
+def test_grids_that_are_named_after_plates_are_these_plates(tmp_path):
+    found = read(tmp_path, f"BR01,1,2,3\n{DRUGS}\nBR02,1,2,3\nA,u,v,w\n\ndose,1,2,3\n{DOSES}")
+    assert not plates_among(found.columns, ["x/A01.tif"])
+    found = found.with_plates(plates_among(found.columns, ["BR02/A01.tif", "dose/A01.tif"]))
+    assert (found.plates, found.of("BR02", "A02")) == (["BR01", "BR02"], {"treatment": "v", "dose": "1"})
+
+
+@pytest.mark.parametrize("times", [("TimePoint_1", "TimePoint_2"), ("24h", "48h")])
+def test_time_points_are_no_replicates(times):
+    files = [f"{time}/x_{well}.tif" for time in times for well in WANTED]
     wells = sorted(wells_of(files, PLATE, ()).values())
     design = design_of(wells, {"drug": [WANTED[well.name][0] for well in wells]}, Roles())
-    assert design.treatments[2:4] == ["taxol, TimePoint_1", "taxol, TimePoint_2"]
-    assert set(design.parts) == {"TimePoint_1", "TimePoint_2"}
+    assert design.treatments[2:4] == [f"taxol, {time}" for time in times]
+    assert set(design.parts) == set(times)
 
 
 @pytest.mark.parametrize(
@@ -179,6 +189,18 @@ def test_time_points_are_no_replicates():
         (["A01_B02.tif", "B03_C04.tif"], (), "may be of well A01 or B02"),
         (["x/A01.tif", "x/A02.tif"], ("first", "second"), "name none of them"),
         (["x/A01.tif", "y/A01.tif"], ("only",), "name none of them"),
+        (["plate2/A01.tif", "plate2/A02.tif"], ("plate 1",), "name none of them"),
+        *(
+            ([f"{one}A01.tif" for one in pair], (), "have the same wells")
+            for pair in (
+                ("scan1/", "scan2/"),
+                ("10x/", "20x/"),
+                ("DAPI_", "GFP_"),
+                ("plate1/", "plate1_again/"),
+                ("20240101/", "20240102/"),
+                ("BR00116__Measurement1/", "BR00116__Measurement2/"),
+            )
+        ),
     ],
 )
 def test_names_that_leave_doubt_are_refused(files, plates, said):
@@ -195,7 +217,8 @@ def design(roles=None, **columns):
 def test_replicates_agree_in_all_that_matters_and_nothing_else():
     found = design(
         Compound="DMSO,dmso,DMSO,taxol,Taxol,taxol,taxol,FCCP,", conc=",,0,1,1.0,1,10,5,",
-        hours="6,6,6,6,6,24,6,6,", replicate="1,2,3,1,2,1,1,1,", solvent="DMSO," * 8, tube="a,b,c,d,e,f,g,h,i",
+        hours="6,6,6,6,6,24,6,6,", replicate="1,2,3,1,2,1,1,1,", solvent="DMSO," * 8,
+        tube="a,b,c,d,e,f,g,h,i",
     )  # fmt: skip
     assert found.by == ["Compound", "conc", "hours"]
     assert found.kinds == ["control"] * 3 + ["treated"] * 5 + ["empty"]
@@ -244,3 +267,40 @@ def test_doses_are_numbers_in_one_unit():
         with pytest.raises(UsageError, match=said):
             doses_of(cells, "dose")
     assert design(drug="DMSO,x,x,x", dose="0,500,1,2", unit=",nM,uM,uM").doses[1:] == [0.5, 1, 2]
+
+
+@pytest.mark.parametrize(
+    ("columns", "wanted"),
+    [
+        ({"drug 1": "DMSO,DMSO,x,x,", "drug 2": ",y,none,y,y"}, "control;y;x;x + y;y"),
+        ({"drug": "DMSO,x,empty,Blank,medium"}, "control;x;;;medium"),
+        ({"drug": "DMSO,x,,y,", "dose": "0,1,10,1,10"}, "control;x;;y;"),
+        ({"drug": "DMSO,x,x", "cells/well": "500,500,900"}, "control;x, cells/well 500;x, cells/well 900"),
+        ({"drug": "DMSO,x,x", "Dose (units)": "0,1,2"}, "control;x 1;x 2"),
+        ({"drug": "DMSO,x,x", "stock conc": "0,10,10", "conc": "0,1,2"}, "control;x 1;x 2"),
+        ({"drug": "untreated,x,y", "solvent": ",DMSO,water"}, "control;x;y"),
+        ({"broad_sample": ",,BRD-1,BRD-2", "solvent": "DMSO,DMSO,DMSO,DMSO"}, "control;control;BRD-1;BRD-2"),
+        ({"gene": "mock,PLK1,PLK1,MYC", "oligo": ",s1,s2,s3"}, "control;PLK1, s1;PLK1, s2;MYC, s3"),
+        ({"drug A": "DMSO,1,,1", "drug B": ",0,1,1"}, "control;drug A 1;drug B 1;drug A 1 + drug B 1"),
+        (
+            {"drug": "DMSO,x,DMSO,x", "p53": "negative,negative,positive,positive"},
+            "control, negative;x, negative;control, positive;x, positive",
+        ),
+        (
+            {"drug": "DMSO,DMSO,DMSO,x,x,x", "line": "a,b,c,a,b,c"},
+            "control, a;control, b;control, c;x, a;x, b;x, c",
+        ),
+    ],
+)  # fmt: skip
+def test_maps_as_laboratories_keep_them(columns, wanted):
+    assert design(**columns).treatments == wanted.split(";")
+
+
+def test_controls_may_be_blank(tmp_path):
+    found = read(tmp_path, "well,drug\nA1,\nA2,x\n")
+    assert (found.of("p", "A01"), found.of("p", "A03")) == ({}, None)
+    assert design(Roles(("drug=",)), drug=",x").kinds == ["control", "treated"]
+
+
+def test_a_second_kind_of_control_is_named():
+    assert design(drug="DMSO,untreated,x").rivals() == ["untreated"]

@@ -22,6 +22,9 @@ IS_EDGE = np.isin(ROWS, (0, 7)) | np.isin(COLUMNS, (0, 11))
 IN_ROWS = np.where(np.isin(COLUMNS, (0, 11)), "DMSO", np.char.add("d", (COLUMNS * 2 + ROWS // 4).astype(str)))
 """Controls in the outer columns, and four replicates below each other."""
 ONE_SIDE = np.where(COLUMNS == 0, "DMSO", np.char.add("d", (COLUMNS * 2 + ROWS // 4).astype(str)))
+ACROSS = np.where(np.isin(COLUMNS, (5, 6)), "DMSO", np.char.add("d", (ROWS * 2 + COLUMNS // 6).astype(str)))
+"""Controls in the middle, and five replicates beside each other."""
+CORNER = np.exp(-6 * ((1 - COLUMNS / 11) ** 2 + (1 - ROWS / 7) ** 2))
 DOSES = np.array([0, 0.31, 0.63, 1.25, 2.5, 5, 10, 20, 40, 80])
 
 
@@ -84,8 +87,8 @@ def test_few_plates_without_an_effect_have_a_hit_even_with_accidents():
 @pytest.mark.parametrize(
     "shape",
     [COLUMNS / 4, ROWS / 3, (ROWS + COLUMNS) / 6, np.exp(COLUMNS / 8),
-     (COLUMNS - 5.5) ** 2 / 12, 2 * IS_EDGE, 2 * (COLUMNS == 5)],
-    ids=["columns", "rows", "diagonal", "curved", "bowl", "edge", "stripe"],
+     (COLUMNS - 5.5) ** 2 / 12, 2 * IS_EDGE, 2 * (COLUMNS == 5), 2 * CORNER],
+    ids=["columns", "rows", "diagonal", "curved", "bowl", "edge", "stripe", "corner"],
 )  # fmt: skip
 def test_a_gradient_alone_gives_no_hit(drugs, shape):
     for seed in range(3):
@@ -93,6 +96,39 @@ def test_a_gradient_alone_gives_no_hit(drugs, shape):
             row["verdict"] for row in rows_of(layout(drugs), noise(seed) + shape[:, None] * EFFECT).values()
         }
         assert verdicts.isdisjoint({"hit", "candidate"})
+
+
+@pytest.mark.parametrize("shape", [CORNER, ROWS * COLUMNS / 77], ids=["corner", "product"])
+@pytest.mark.parametrize("width", [1, WIDTH])
+def test_a_gradient_that_is_no_sum_of_rows_and_columns_gives_no_hit(shape, width):
+    for seed in range(3):
+        values = noise(seed)[:, :width] + shape[:, None] * (EFFECT if width > 1 else 8)
+        assert not named("hit", layout(ACROSS), values)
+
+
+@pytest.mark.parametrize("width", [1, WIDTH])
+def test_many_compounds_that_act_alike_are_not_taken_for_the_plate(width):
+    active = {f"d{at}" for at in range(16)} - {"d2", "d7", "d8", "d13"}
+    values = noise(0)[:, :width] + np.isin(ACROSS, [*active])[:, None] * (EFFECT if width > 1 else 10)
+    assert named("hit", layout(ACROSS), values) == active
+
+
+def test_doses_that_rise_across_the_plate_are_hits_if_controls_lie_beyond_them():
+    drugs = np.where(np.isin(COLUMNS, (0, 11)), "DMSO", np.char.add("d", (ROWS // 2).astype(str)))
+    design, scatter = layout(drugs, dose=list(map(str, 2**COLUMNS))), noise(0)[:, :1]
+    rise = 12 / (1 + np.exp(6 - COLUMNS))[:, None]
+    hits = named("hit", design, scatter + rise * (drugs != "DMSO")[:, None])
+    assert {f"d{at} {dose}" for at in range(4) for dose in (256, 512, 1024)} <= hits
+    for shape in (rise, 12 * IS_EDGE[:, None], 12 * (COLUMNS == 10)[:, None]):
+        assert not named("hit", design, scatter + shape)
+
+
+def test_one_bad_control_hides_no_hit_and_is_named():
+    values = noise(0) + (IN_ROWS == "d9")[:, None] * EFFECT
+    assert not Screen(layout(IN_ROWS), values, np.full(96, 100)).outliers
+    values[12] += 3 * EFFECT
+    assert named("hit", layout(IN_ROWS), values) == {"d9"}
+    assert Screen(layout(IN_ROWS), values, np.full(96, 100)).outliers == ["B01"]
 
 
 def test_a_gradient_is_named_and_hides_no_hit():
@@ -191,6 +227,7 @@ def test_the_ec50_and_its_interval_agree_with_scipy(parameters):
         (DOSES / 100, "unfinished"),
         (np.r_[np.zeros(9), 1], "unfinished"),
         (measured(0, 1, 0.05, 1), "unfinished"),
+        (measured(0, 1, 2, 3) - hill(DOSES, 0, 0.6, 60, 6), "turns back"),
     ],
 )
 def test_a_flat_or_unfinished_curve_has_no_ec50(values, verdict):
@@ -211,6 +248,14 @@ def test_z_prime_is_the_plain_formula():
         == pytest.approx(1 - 3 * (stats.tstd(low) + stats.tstd(high)) / 0.88)
     )
     assert z_prime(low[:2], high) is None
+
+
+def test_a_nearly_empty_well_does_not_bend_a_curve():
+    design = layout(["DMSO"] + ["x"] * 10, dose=[*map(str, DOSES), "160"])
+    ends = [dict.fromkeys(("share", "low", "high"), one) for one in (*measured(0.05, 0.9, 3, 2), 0)]
+    of_wells = {name: {"classes": {"ill": own}} for name, own in zip(design.names, ends, strict=True)}
+    figures = plate_figures(design, of_wells, np.repeat(np.arange(11), [200] * 10 + [2]), ["ill"], False)
+    assert figures["classes"]["ill"]["curves"]["x"]["ec50"] == pytest.approx(3, rel=0.1)
 
 
 def test_a_share_is_a_hit_only_beyond_the_classifiers_errors():

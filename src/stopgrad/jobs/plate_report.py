@@ -80,7 +80,8 @@ def about_hits(design: Design, cited: Citations, test: str) -> str:
     return (
         f"Wells that agreed in {', '.join(design.by)} were replicates. Each treatment was compared with the "
         f"controls of its plates by {test}, with the well as the unit. The test was repeated after allowing "
-        "for gradients across the plate, and for the effects of rows, columns and the edge that other "
-        "compounds showed, and the larger p-value was kept. A hit had a false discovery rate of at most 5 % "
+        "for gradients across the plate, and for the effects of rows, columns, regions and the edge that "
+        "other compounds showed, and the larger p-value was kept. Controls more than four times as far from "
+        "their median as usual were left out if significant. A hit had a false discovery rate of at most 5 % "
         f"({cited('benjamini1995fdr')}), and still differed without its farthest well."
     )

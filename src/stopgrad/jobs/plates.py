@@ -20,7 +20,7 @@ from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.objects.blocks import objects_of
 from stopgrad.data.plates.design import EMPTY, Design, Roles, design_of
 from stopgrad.data.plates.plate_map import PlateMap, plain, read_plate_map
-from stopgrad.data.plates.wells import Well, well_name, wells_of
+from stopgrad.data.plates.wells import Well, plates_among, well_name, wells_in_paths, wells_of
 from stopgrad.data.settings import NONE, DataSettings
 from stopgrad.data.sources import Part
 from stopgrad.data.usual_names import counted, some
@@ -142,6 +142,8 @@ def plate_for(source: Any, roles: Roles, part: Part, folder: Folder | None) -> P
     if (objects := objects_of(part)) is not None:
         every.update(map(objects.files.name, objects.scenes.grounds))
     place = folder and folder_of(folder.settings)
+    if not found.plates and (titles := plates_among(found.columns, every)):
+        found = found.with_plates(titles)
     of_files = _in_metadata(files, folder, found) or wells_of(
         every, {well for _, well in found.cells}, found.plates, place.name if place else ""
     )
@@ -158,6 +160,8 @@ def plate_for(source: Any, roles: Roles, part: Part, folder: Folder | None) -> P
         notes.append(f"not in the plate map: {_named(lacking)}")
     if empty := [wells[at] for at in design.where(EMPTY)]:
         notes.append(f"without a treatment in the plate map: {_named(empty)}")
+    if not roles.control and (rivals := design.rivals()):
+        notes.append(f"tested like a treatment: {some(rivals)}; for other controls, give --control for each")
     numbers = {file: number.get(well, -1) for file, well in of_files.items()}
     name = source.name if isinstance(source, Path) else "a DataFrame"
     return Plate(name, design, np.array([numbers.get(file, -1) for file in files]), notes)
@@ -176,8 +180,8 @@ def channels_of_plate(images: Path, request: PlateRequest, asked: Mapping[str, A
     with suppress(UsageError):  # the wells B02 and C02 look like channels too
         suffixes = tuple(os.path.splitext(name)[1] for name in files.values())
         own = [path.replace(os.sep, "/") for path in paths if path.endswith(suffixes)]
-        wells = wells_of(own, {well for _, well in read_plate_map(request.map).cells}, ())
-        if len({well.name for path, well in wells.items() if basename(path) in files.values()}) == len(files):
+        wells = wells_in_paths(own, {well for _, well in read_plate_map(request.map).cells})
+        if len({one.well for path, one in wells.items() if basename(path) in files.values()}) == len(files):
             return {}
     return {"channel_files": list(files)}
 

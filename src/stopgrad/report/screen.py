@@ -64,7 +64,7 @@ def treatments(tested: Sequence[JsonObject], noun: str) -> str:
         "distance": "from the controls' mean, as a multiple of a usual control well's",
         "mAP": "the mean average precision with which its wells find each other among the controls",
         "q": "the share of false hits to expect if this treatment and all clearer ones are taken",
-        "from its position": "how much of the difference the other wells of its rows, columns or edge share",
+        "from its position": "how much of the difference other wells in such places share",
     }
     meanings += [f"<b>{name}</b>: {says}." for name, says in columns.items() if name in head]
     return page + note(" ".join(meanings))

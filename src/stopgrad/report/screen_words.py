@@ -17,8 +17,8 @@ MEANINGS = {
 QUIET = ("no difference shown", "too few controls")
 
 
-def conclusions(tested: Sequence[JsonObject], noun: str) -> Iterator[str]:
-    """Yield what the tests of some treatments have shown, and what they cannot."""
+def conclusions(tested: Sequence[JsonObject], noun: str, outliers: Sequence[str]) -> Iterator[str]:
+    """Yield what the tests of some treatments have shown, what they cannot, and which controls they lack."""
 
     def named(verdict: str) -> list[str]:
         return [one["treatment"] for one in tested if one["verdict"] == verdict]
@@ -42,6 +42,8 @@ def conclusions(tested: Sequence[JsonObject], noun: str) -> Iterator[str]:
     for verdict, words in said.items():
         if names := named(verdict):
             yield f"{words}: {some(names, 5)}."
+    if outliers:
+        yield f"Controls that are far from all others were left out of the tests: {some(outliers, 8)}."
 
 
 def treatment_table(tested: Sequence[JsonObject], noun: str) -> list[list[str]]:
@@ -79,7 +81,7 @@ def share_statements(plate: JsonObject, name: str, noun: str, most: int = 12) ->
     said += [f"{len(curves) - most:,} more curves are in the report."] * (len(curves) > most)
     if not plate["has_controls"]:
         return [*said, "For hits, name the untreated wells with --control."]
-    return [*said, *conclusions(figures["tested"], noun)]
+    return [*said, *conclusions(figures["tested"], noun, figures["outliers"])]
 
 
 def about_curve(curve: JsonObject, unit: str) -> str:
@@ -90,7 +92,8 @@ def about_curve(curve: JsonObject, unit: str) -> str:
         interval = f"95 % interval {low} to {high}; with the classifier's errors {wider}"
         return f"EC50 {ec50}{f' {unit}' if unit else ''} ({interval})"
     why = {
-        "flat": "the doses show no trend",
+        "flat": "the doses show no steady trend",
+        "turns back": "the effect falls again at the highest dose",
         "unfinished": "the curve does not level off within the doses",
         "too uncertain": "its interval reaches beyond the doses",
         "too few doses": "a curve needs four doses and five wells",

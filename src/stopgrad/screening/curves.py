@@ -14,9 +14,11 @@ FLAT = 0.01
 """A curve is flat unless it fits better than a constant at this level of significance."""
 REACHED = 0.9
 """The share of its whole rise that a finished curve has at the highest dose."""
+BACK = 1 / 3
+"""A curve turns back if its highest dose has lost this share of its largest effect."""
 SLOPES = 0.2, 10.0
 FITTED, IS_FLAT, UNFINISHED, UNCERTAIN = "fitted", "flat", "unfinished", "too uncertain"
-FEW_DOSES = "too few doses"
+FEW_DOSES, TURNS = "too few doses", "turns back"
 
 
 class Curve(TypedDict):
@@ -70,6 +72,10 @@ def curve_of(doses: Floats, values: Floats) -> Curve:
         return curve
     bottom, top, log_ec50, slope = found.tolist()
     ec50, risen = float(np.exp(log_ec50)), hill(tried, 0, 1, log_ec50, slope)
+    effects = np.array([values[doses == one].mean() - bottom for one in tried]) * np.sign(top - bottom)
+    if effects[-1] < (1 - BACK) * effects[tried > ec50].max(initial=0):
+        curve["verdict"] = TURNS
+        return curve
     if risen[-1] < REACHED or (tried > ec50).sum() < 2 or ec50 < tried[0] or (doses.min() and risen[0] > 0.1):
         curve["verdict"] = UNFINISHED
         return curve

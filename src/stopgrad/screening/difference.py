@@ -19,6 +19,8 @@ RIDGE = 3.0
 """A component counts by half if its variance is this multiple of the median."""
 CONFIRMED = 0.05
 """The level at which the other replicates must agree with the farthest."""
+FAR, ACCIDENT = 4.0, 0.01
+"""An outlier is so many times as far from the controls as their median, and significant at this level."""
 
 
 def p_value(values: Floats, is_treated: Mask, plates: Floats, covariance: Floats) -> float:
@@ -74,3 +76,16 @@ def is_replicated(values: Floats, is_treated: Mask, plates: Floats, variances: F
     if not is_treated[rest].any() or values[rest & is_treated].mean(0) @ values[farthest] <= 0:
         return False
     return p_value(values[rest], is_treated[rest], plates[rest], np.diag(variances[rest])) <= CONFIRMED
+
+
+def outliers(values: Floats) -> Mask:
+    """Return which of a plate's controls (n, D) have had an accident. One would hide most differences."""
+    distances = np.linalg.norm(values - np.median(values, axis=0), axis=1)
+    is_far = distances > FAR * np.median(distances)
+    found, count = np.zeros(len(values), bool), np.sum(~is_far) + 1
+    for well in np.flatnonzero(is_far & (5 * is_far.sum() <= len(values))):
+        own = np.r_[values[[well]], values[~is_far]]
+        found[well] = (
+            p_value(own, np.arange(count) == 0, np.ones((count, 1)), np.eye(count)) * count < ACCIDENT
+        )
+    return found

@@ -17,7 +17,7 @@ from scipy.linalg import block_diag
 
 from stopgrad.data.plates.design import CONTROL, POSITIVE, TREATED, Design
 from stopgrad.data.plates.wells import plate_shape
-from stopgrad.screening.difference import is_replicated, p_value
+from stopgrad.screening.difference import is_replicated, outliers, p_value
 from stopgrad.screening.position import CAUSES, Positions
 from stopgrad.screening.profiles import (
     Floats,
@@ -51,7 +51,7 @@ class Tested(TypedDict):
         distance: of its mean profile from the controls', as a multiple of a control well's usual one.
         p, q: the chance of such a difference without any effect, and the same after allowing for all tests.
         mean_average_precision: how well its wells find each other among the controls.
-        position: "rows", "columns" or "edge" if that may explain a part of the difference, or else "".
+        position: "rows", "columns", "edge" or "region" if that may explain some of the difference, or "".
         explained: the share of the difference that is expected from the places of the wells.
     """
 
@@ -106,8 +106,18 @@ class Screen:
 
     @cached_property
     def is_control(self) -> Mask:
-        """The controls (W,) that have images."""
-        return np.asarray((np.array(self.design.kinds) == CONTROL) & (self.images > 0))
+        """The controls (W,) that have images, and are no `outliers`."""
+        found = np.asarray((np.array(self.design.kinds) == CONTROL) & (self.images > 0))
+        for part in np.unique(self.parts[found]):
+            own = np.flatnonzero(found & (self.parts == part))
+            found[own] = ~outliers(self.values[own])
+        return found
+
+    @property
+    def outliers(self) -> list[str]:
+        """The names of the controls that are left out."""
+        left = (at for at in self.design.where(CONTROL) if self.images[at] and not self.is_control[at])
+        return [self.design.names[at] for at in left]
 
     @cached_property
     def is_usable(self) -> Mask:
@@ -200,10 +210,11 @@ class Screen:
         if not is_edge.any():  # the outer wells are often left empty
             is_edge = np.isin(rows, (1, height - 2)) | np.isin(columns, (1, width - 2))
         of_wells = self.profiles, self._variances, rows, columns, is_edge, self.is_control
-        is_peer, plates = np.array(self.design.kinds) == TREATED, {}
+        compounds, plates = np.where(np.array(self.design.kinds) == TREATED, self._series, -1), {}
+        doses = np.array(self.design.doses)
         for part in np.unique(self.parts[self.is_usable]).tolist():
             own = np.flatnonzero(self.is_usable & (self.parts == part))
-            plates[part] = own, Positions(*(one[own] for one in of_wells), is_peer[own])
+            plates[part] = own, Positions(*(one[own] for one in of_wells), compounds[own], doses[own])
         return plates
 
     @cached_property

@@ -15,6 +15,8 @@ from stopgrad.screening.hits import CANDIDATE, HIT, POSITION, RISK, WITHIN_ERROR
 from stopgrad.screening.profiles import Floats, Ints
 
 MOST_CLASSES = 12
+NEARLY_EMPTY = 0.1
+"""A well with no more than this share of a control's cells is no point of a curve."""
 
 
 class TestedShare(Tested):
@@ -31,9 +33,13 @@ class ShareCurve(Curve):
 
 
 class ClassOnPlate(TypedDict):
-    """The ``shares`` (W,), the ``tested`` treatments, each plate's ``z_prime``, and each compound's curve."""
+    """The ``shares`` (W,), the ``tested`` treatments, each plate's ``z_prime``, and each compound's curve.
+
+    The ``outliers`` are controls that the tests and the curves leave out. Z' has them.
+    """
 
     shares: list[float | None]
+    outliers: list[str]
     tested: list[TestedShare]
     z_prime: dict[str, float | None]
     curves: dict[str, ShareCurve]
@@ -87,6 +93,7 @@ def _class(design: Design, ends: Floats, images: Ints, classes: int) -> ClassOnP
     screen = Screen(design, np.arcsin(np.sqrt(np.nan_to_num(shares).clip(0, 1)))[:, None], images)
     return ClassOnPlate(
         shares=[None if np.isnan(one) else one for one in shares.tolist()],
+        outliers=screen.outliers,
         tested=_tested(screen, ends, RISK / classes) if screen.is_control.any() else [],
         z_prime={
             part: z_prime(*(shares[(kinds == kind) & (parts == part)] for kind in (CONTROL, POSITIVE)))
@@ -127,7 +134,10 @@ def _curves(screen: Screen, ends: Floats) -> dict[str, ShareCurve]:
     """Fit each compound that has several doses. The mean of its controls counts as one well without any."""
     design, curves = screen.design, {}
     doses, series, kinds = np.array(design.doses), np.array(design.series), np.array(design.kinds)
-    has_dose = np.isfinite(doses) & (screen.images > 0) & np.isin(kinds, (TREATED, POSITIVE))
+    usual = np.median(screen.images[screen.is_control if screen.is_control.any() else slice(None)])
+    has_dose = (
+        np.isfinite(doses) & (screen.images > NEARLY_EMPTY * usual) & np.isin(kinds, (TREATED, POSITIVE))
+    )
     for name in dict.fromkeys(series[has_dose & (kinds == TREATED)].tolist()):
         wells = np.flatnonzero(has_dose & (series == name))
         if len(set(doses[wells].tolist()) - {0}) >= FEWEST_DOSES - 1:

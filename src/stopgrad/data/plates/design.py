@@ -26,6 +26,9 @@ _COMPOUNDS = (
 )  # fmt: skip
 _NO_NAMES = {"type", "role", "smiles", "inchi", "inchikey", "map", "time", "duration", "source", "volume"}
 _DOSES = {"dose", "doses", "conc", "concentration", "molarity", "mmoles"}
+_NO_DOSES = {"stock", "source", "dmso", "solvent", "vehicle", "cell", "cells", "serum"}
+_SOLVENTS = {"solvent", "vehicle", "diluent", "fluid"}
+_NO_CELLS = {"empty", "blank", "nocells", "unused"}
 _REMARKS = {
     "replicate", "rep", "repeat", "note", "notes", "comment", "comments", "remark", "remarks", "well", "row",
     "col", "column", "plate", "barcode", "date", "unit", "units",
@@ -35,6 +38,7 @@ _USUAL = {
               "control", "ctrl"),
     POSITIVE: ("poscon", "positivecontrol", "positive", "pos"),
 }  # fmt: skip
+_NOTHING = {"", "none", *_USUAL[CONTROL]}
 Columns = Mapping[str, Sequence[str]]
 
 
@@ -87,13 +91,20 @@ class Design:
         """Return the wells of one kind."""
         return [at for at, own in enumerate(self.kinds) if own == kind]
 
+    def rivals(self) -> list[str]:
+        """Return the treatments that are named like controls, but are not taken for them."""
+        pairs = zip(self.series, self.kinds, strict=True)
+        return sorted({name for name, kind in pairs if kind == TREATED and plain(name) in _USUAL[CONTROL]})
+
     def check_controls(self) -> None:
         """Raise `UsageError` unless each treated well has controls to be compared with."""
         if not (parts := {self.parts[at] for at in self.where(CONTROL)}):
             listed = "; ".join(
                 f"{name} has {_examples(cells)}" for name, cells in [*self.columns.items()][:4]
             )
-            raise UsageError(f"--control: name the untreated wells, as VALUE or COLUMN=VALUE; {listed}")
+            raise UsageError(
+                f"--control: name the untreated wells, as VALUE, COLUMN=VALUE, or COLUMN= if blank; {listed}"
+            )
         if lacking := {self.parts[at] for at in self.where(TREATED) + self.where(POSITIVE)} - parts:
             advice = "; if that column does not matter, name those that do with --treatment" * any(
                 self.contexts
@@ -107,26 +118,36 @@ def design_of(wells: list[Well], columns: Columns, roles: Roles) -> Design:
         columns = {**columns, TIME: [well.time for well in wells]}
     named = [_column(columns, name, "--treatment") for name in roles.treatment]
     named += [TIME] * (bool(named) and TIME in columns and TIME not in named)
-    counting = named or [name for name in columns if _REMARKS.isdisjoint(_words(name)[-2:])]
+    counting = named or [name for name in columns if not _is_remark(name)]
     spelled = {name: _one_spelling(cells) for name, cells in columns.items()}
-    dose = next((name for name in counting if not _DOSES.isdisjoint(_words(name))), "")
+    dose = _dose_column(counting)
     compound = _compound_column({name: spelled[name] for name in counting if name != dose}, bool(named))
+    if len(mixed := [name for name in counting if compound and _stem(name) == _stem(compound)]) > 1:
+        spelled[compound] = _mixtures({name: spelled[name] for name in mixed})
+        counting = [name for name in counting if name == compound or name not in mixed]
     is_control = _marked(spelled, roles.control, CONTROL, compound)
     is_positive = _marked(spelled, roles.positive, POSITIVE, compound)
     if both := [well.name for well, *own in zip(wells, is_control, is_positive, strict=True) if all(own)]:
         raise UsageError(f"--positive: {some(both)} would be both a positive and a negative control")
+    is_empty = [plain(cell) in _NO_CELLS for cell in spelled.get(compound, [""] * len(wells))]
+    if named or not {*_COMPOUNDS}.isdisjoint(_words(compound)):  # a dose alone does not say of what
+        is_empty = [
+            own or not cell
+            for own, cell in zip(is_empty, spelled.get(compound, "?" * len(wells)), strict=True)
+        ]
     doses, unit = [math.nan] * len(wells), ""
     if dose:
-        typed = [
-            "" if own else cell for cell, own in zip(_with_units(columns, dose), is_control, strict=True)
-        ]
+        cells = zip(_with_units(columns, dose), is_control, is_empty, strict=True)
+        typed = ["" if any(own) or plain(cell) in _NO_CELLS else cell for cell, *own in cells]
         if (parsed := doses_of(typed, dose)) is not None:
             doses, unit = [parsed[0].get(cell, math.nan) for cell in typed], parsed[1]
             spelled[dose] = ["" if math.isnan(one) else f"{one:.12g} {unit}".strip() for one in doses]
 
     others = [name for name in counting if name not in (dose, compound)]
     others = [
-        name for name in others if named or name == TIME or not _counts_wells(spelled[name], is_control)
+        name
+        for name in others
+        if named or name == TIME or not _counts_wells(wells, spelled[name], is_control)
     ]
     if not (compound or dose):
         compound = next((name for name in others if len(set(spelled[name])) > 1), "")
@@ -134,8 +155,10 @@ def design_of(wells: list[Well], columns: Columns, roles: Roles) -> Design:
     blank = [""] * len(wells)
     compounds, amounts = spelled.get(compound, blank), spelled.get(dose, blank)
     kinds = [
-        CONTROL if control else POSITIVE if positive else TREATED if any(own) else EMPTY
-        for control, positive, *own in zip(is_control, is_positive, compounds, amounts, strict=True)
+        CONTROL if control else POSITIVE if positive else TREATED if any(own) and not empty else EMPTY
+        for control, positive, empty, *own in zip(
+            is_control, is_positive, is_empty, compounds, amounts, strict=True
+        )
     ]
     if TREATED not in kinds and POSITIVE not in kinds:
         raise UsageError(f"--plate: no well with images is treated; its columns are {some(columns, 8)}")
@@ -165,12 +188,44 @@ def design_of(wells: list[Well], columns: Columns, roles: Roles) -> Design:
             name += " (positive control)"
         treatments.append("" if kind == EMPTY else ", ".join([CONTROL if kind == CONTROL else name, *rest]))
         series.append(", ".join([one or (name if kind == POSITIVE else dose), *rest]))
-    by = [name for name in (compound, dose, *dividing) if name]
+    by = [name for name in dict.fromkeys((compound, *mixed, dose, *dividing)) if name]
     return Design(wells, columns, kinds, treatments, series, doses, contexts, by, dose, unit)
 
 
 def _words(heading: str) -> list[str]:
     return re.findall(r"[^\W\d_]+", re.sub(r"(?<=[a-z])(?=[A-Z][a-z])", " ", heading).casefold())
+
+
+def _is_remark(heading: str) -> bool:
+    """Whether a column is no part of the treatment. "Cells per well" is one, and so is "Dose (units)"."""
+    words = _words(
+        re.sub(r"(?:per|/)[\W_]*well|[(\[].*|units?\W*(?:/|per).*", "", heading, flags=re.IGNORECASE)
+    )
+    return not _REMARKS.isdisjoint(words[-2:])
+
+
+def _dose_column(headings: Sequence[str]) -> str:
+    """Return the column of the doses in the wells, which are not those of a stock or of the solvent."""
+    found = [name for name in headings if _DOSES & {*_words(name)} or plain(name) in ("um", "μm", "nm")]
+    return min(found, key=lambda name: not _NO_DOSES.isdisjoint(_words(name)), default="")
+
+
+def _stem(heading: str) -> list[str]:
+    """Return what the headings of drugs that are given together share, as "drug 1" and "drug 2" do."""
+    return [word for word in _words(heading) if len(word) > 1 and word not in ("first", "second")]
+
+
+def _mixtures(columns: Columns) -> list[str]:
+    """Join the drugs of each well. It is a control only if none of its columns names one."""
+    return [
+        " + ".join(
+            _with_heading(*own)
+            for own in zip(columns, cells, strict=True)
+            if plain(own[1]).strip("0") not in _NOTHING
+        )
+        or max(cells, key=lambda cell: (plain(cell) in _USUAL[CONTROL], bool(cell)))
+        for cells in zip(*columns.values(), strict=True)
+    ]
 
 
 def _column(columns: Columns, name: str, flag: str) -> str:
@@ -220,7 +275,8 @@ def _compound_column(columns: Columns, are_named: bool) -> str:
     if are_named:
         return next(iter(filled), "")
     for word in _COMPOUNDS:
-        fitting = [name for name in filled if word in _words(name)]
+        fitting = [name for name in filled if word in _words(name) and not _DOSES & {*_words(name)}]
+        fitting = [name for name in fitting if word != "name" or len(filled[name]) > 1]
         if usual := [name for name in fitting if _NO_NAMES.isdisjoint(_words(name)[-1:])]:
             return next((name for name in usual if "name" in plain(name)), usual[0])
     texts = [name for name, own in filled.items() if not all(map(_is_number, own))]
@@ -231,16 +287,30 @@ def _compound_column(columns: Columns, are_named: bool) -> str:
 def _marked(columns: Columns, values: Sequence[str], kind: str, compound: str) -> list[bool]:
     """Return which wells have one of some values, or else the first usual one of their kind."""
     count, flag = len(next(iter(columns.values()), ())), f"--{kind}"
+    compounds = columns.get(compound, [""] * count)
+    # a solvent marks only the wells in which nothing is dissolved, and a second drug marks none
+    searched = {
+        name: [cell * (not one) for cell, one in zip(cells, compounds, strict=True)]
+        if name != compound and _SOLVENTS & {*_words(name)}
+        else cells
+        for name, cells in columns.items()
+        if name == compound or not compound or _stem(name) != _stem(compound)
+    }
     for word in () if values else _USUAL[kind]:
-        found = {name: tuple(plain(cell) == word for cell in cells) for name, cells in columns.items()}
+        found = {name: tuple(plain(cell) == word for cell in cells) for name, cells in searched.items()}
+        if word not in _USUAL[kind][:2]:  # "negative" may as well describe a cell line that gets all drugs
+            found = {
+                name: own for name, own in found.items() if _crossing(compounds, own) <= (kind == POSITIVE)
+            }
         if chosen := _one_column({name: own for name, own in found.items() if any(own)}, compound):
             return list(chosen)
     marked = [False] * count
     for value in values:
         name, _, rest = value.partition("=")
         is_pair = bool(rest or value.endswith("=")) and not any(value in cells for cells in columns.values())
-        names, wanted = ([_column(columns, name.strip(), flag)], rest) if is_pair else (columns, value)
-        found = {name: tuple(_key(cell) == _key(wanted) for cell in columns[name]) for name in names}
+        name, wanted = (_column(columns, name.strip(), flag), rest) if is_pair else ("", value)
+        names = {name: columns[name]} if is_pair else searched
+        found = {name: tuple(_key(cell) == _key(wanted) for cell in cells) for name, cells in names.items()}
         if not (found := {name: own for name, own in found.items() if any(own)}):
             listed = "; ".join(f"{name} has {_examples(columns[name])}" for name in [*names][:4])
             raise UsageError(f"{flag} {value}: no well with images has this value; {listed}")
@@ -251,16 +321,23 @@ def _marked(columns: Columns, values: Sequence[str], kind: str, compound: str) -
     return marked
 
 
+def _crossing(compounds: Sequence[str], is_marked: Sequence[bool]) -> int:
+    """Count the compounds that have wells with a mark, and wells without it."""
+    pairs = {pair for pair in zip(compounds, is_marked, strict=True) if pair[0]}
+    return len(pairs) - len(dict(pairs))
+
+
 def _one_column(found: Mapping[str, tuple[bool, ...]], compound: str) -> tuple[bool, ...]:
     """Return the wells that a value marks, unless columns disagree. All may have DMSO as their solvent."""
     marks = {found[compound]} if compound in found else {own for own in found.values() if not all(own)}
     return marks.pop() if len(marks) == 1 else ()
 
 
-def _counts_wells(cells: Sequence[str], is_control: Sequence[bool]) -> bool:
-    """Whether most controls have a value of their own, as in a column of ids or of measurements."""
-    own = [cell for cell, control in zip(cells, is_control, strict=True) if control and cell] or cells
-    return 2 * len(set(own)) > len(own) > 2
+def _counts_wells(wells: Sequence[Well], cells: Sequence[str], is_control: Sequence[bool]) -> bool:
+    """Whether most wells and most controls have a value of their own, as with ids or measurements."""
+    every = [(well.name, cell) for well, cell in zip(wells, cells, strict=True)]
+    controls = [pair for pair, control in zip(every, is_control, strict=True) if control] or every
+    return all(2 * len({cell for _, cell in own}) > len(set(own)) > 2 for own in (every, controls))
 
 
 def _is_context(cells: Sequence[str], is_control: Sequence[bool]) -> bool:

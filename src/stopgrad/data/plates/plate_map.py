@@ -2,7 +2,7 @@
 
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import takewhile
 from typing import Any
@@ -27,10 +27,14 @@ Key = tuple[str, str]
 
 @dataclass
 class PlateMap:
-    """The ``cells`` of each plate and well by their ``columns``. A map for any plate has the plate ""."""
+    """The ``cells`` of each plate and well by their ``columns``. A map for any plate has the plate "".
+
+    The ``blank`` wells are listed without any value, as controls may be.
+    """
 
     columns: list[str] = field(default_factory=list)
     cells: dict[Key, dict[str, str]] = field(default_factory=dict)
+    blank: set[Key] = field(default_factory=set)
 
     @property
     def plates(self) -> list[str]:
@@ -40,7 +44,22 @@ class PlateMap:
     def of(self, plate: str, well: str) -> dict[str, str] | None:
         """Return the cells of a well; None if the map does not have it."""
         shared, own = self.cells.get(("", well)), self.cells.get((plate, well))
-        return None if shared is None and own is None else (shared or {}) | (own or {})
+        if shared is None and own is None:
+            return None if self.blank.isdisjoint({("", well), (plate, well)}) else {}
+        return (shared or {}) | (own or {})
+
+    def with_plates(self, plates: Collection[str]) -> "PlateMap":
+        """Return the map in which these columns, which were grids, are the treatments of so many plates."""
+        found = PlateMap()
+        for (plate, well), cells in self.cells.items():
+            for column, cell in cells.items():
+                found.put(
+                    (column if column in plates else plate, well),
+                    TREATMENT if column in plates else column,
+                    cell,
+                    0,
+                )
+        return found
 
     def put(self, key: Key, column: str, cell: str, line: int) -> None:
         """Set a cell; `UsageError` if it has another value already."""
@@ -64,6 +83,7 @@ def read_plate_map(source: Place | Any) -> PlateMap:
             name = "" if re.fullmatch(r"(sheet|tabelle|feuil|hoja)\W*\d*", name.casefold()) else name
             if not _add_grids(found, rows, name):
                 _add_list(found, rows, name)
+        found.blank = {key for key, own in found.cells.items() if not any(own.values())}
         found.cells = {key: own for key, own in found.cells.items() if any(own.values())}
         if not found.cells:
             raise UsageError(

@@ -29,8 +29,15 @@ _PLACE = re.compile(
 )
 _TIME = re.compile(
     r"(?<![A-Za-z])(?:[Tt](?:ime(?:[Pp]oint)?)?|sk|[Dd]ay)[_ ]?\d+|(?<!\d)(?:\d+y\d+m)?\d\dd_?\d\dh\d\dm"
+    r"|(?<![^\W_])\d+(?:\.\d)? ?(?:h|hrs?|hours?|min)(?![^\W_])"
 )
 _PLATE = re.compile(r"(?<![a-z])plate[_ -]?(?:\d+|[a-z](?![a-z]))", re.IGNORECASE)
+_OF_PLATES = re.compile(
+    r"(?<![a-z])(?:(?:p|pl|rep(?:licate|eat)?|run|exp(?:eriment)?|batch)[_ -]?\d+|[a-z]+\d{4,})"
+    r"|(?<![^\W_])(?!(?:20)?[12]\d[01]\d[0-3]\d(?!\d))\d{5,}|^\d{1,4}(?=/|$)",
+    re.IGNORECASE,
+)
+"""Other names that tell plates apart: those of replicates, barcodes, and numbers that are no dates."""
 _STRAY = 0.2
 """Largest share of the files that may have no well, such as overviews."""
 
@@ -99,6 +106,7 @@ def fields_by_well(files: Sequence[str]) -> list[str]:
 class _Found(NamedTuple):
     well: str
     before: str
+    after: str
 
 
 def wells_of(
@@ -114,12 +122,12 @@ def wells_of(
     Raises:
         UsageError: if the paths name no well of the map, or leave wells or plates in doubt.
     """
-    found = _in_paths(files, mapped)
+    found = wells_in_paths(files, mapped)
     on_plates, times = _plates_of(found, plates, folder), _times_of(found)
     return {file: Well(on_plates[file], one.well, times[file]) for file, one in found.items()}
 
 
-def _in_paths(files: Collection[str], mapped: Collection[str]) -> dict[str, _Found]:
+def wells_in_paths(files: Collection[str], mapped: Collection[str]) -> dict[str, _Found]:
     """Choose the place in the paths that names the well. Others may look alike, as in ``P1_B02_F03``."""
     ranked = []
     for spelling, found in _readings(files):
@@ -152,7 +160,7 @@ def _readings(files: Collection[str]) -> Iterator[tuple[int, dict[str, _Found]]]
         for file in files:
             path = splitext(without_identifier(file))[0]
             matches = [
-                _Found(well, path[: match.start()])
+                _Found(well, path[: match.start()], path[match.end() :])
                 for match in pattern.finditer(path)
                 if (well := well_at(match[1], match[2]))
             ]
@@ -164,10 +172,14 @@ def _readings(files: Collection[str]) -> Iterator[tuple[int, dict[str, _Found]]]
 def _plates_of(found: Mapping[str, _Found], plates: Collection[str], folder: str) -> dict[str, str]:
     seen = _plates_in_paths(found)
     if not plates:
+        _check_plates(set(seen.values()))
         return seen if any(seen.values()) else dict.fromkeys(seen, folder)
     patterns = {plate: _pattern_of(plate) for plate in plates}
     named = {file: _plate_named(file, patterns) or _plate_named(folder, patterns) for file in found}
-    if len(plates) == 1 and not any(seen.values()):
+    is_other = all(_PLATE.search(f"{folder}/{one.before}") for one in found.values()) and not any(
+        named.values()
+    )
+    if len(plates) == 1 and not any(seen.values()) and not (is_other and _PLATE.fullmatch(*plates)):
         return dict.fromkeys(found, next(iter(plates)))
     if not any(named.values()):
         raise UsageError(
@@ -178,15 +190,42 @@ def _plates_of(found: Mapping[str, _Found], plates: Collection[str], folder: str
     return {file: named[file] or seen[file] or folder for file in found}
 
 
+def _check_plates(names: Collection[str]) -> None:
+    """Raise `UsageError` unless these are plates. Two scans of one would pass for replicates."""
+    marks = dict[tuple[str, ...], str]()
+    for name in sorted(names):
+        own = (*_PLATE.findall(name), *_OF_PLATES.findall(name.partition("__")[0]))
+        if (other := marks.setdefault(own, name)) != name:
+            raise UsageError(
+                f"--plate: '{other}' and '{name}' have the same wells. If they are two plates, call them "
+                "plate1 and plate2; if they are scans of one, name that plate in the map and in both paths; "
+                "if they are channels, add --set data.channel_files=..."
+            )
+
+
+def plates_among(names: Collection[str], files: Collection[str]) -> list[str]:
+    """Return those headings of a map that are plates, since each is in the paths of other files."""
+    patterns = {name: _pattern_of(name) for name in names if re.search(r"\d", name)}
+    if len(patterns) < 2:
+        return []
+    found = {_plate_named(file, patterns) for file in files} - {""}
+    shapes = {re.sub(r"\d+", "", name) for name in found}
+    return [name for name in patterns if re.sub(r"\d+", "", name) in shapes]
+
+
 def _plates_in_paths(found: Mapping[str, _Found]) -> dict[str, str]:
     """Tell plates apart by the word "plate", or by what comes before a well that occurs again."""
-    words = {file: match[0] if (match := _PLATE.search(file)) else "" for file in found}
+    matches = {file: _PLATE.search(f"{one.before}/{one.after}") for file, one in found.items()}
+    words = {file: match[0] if match else "" for file, match in matches.items()}
     starts = {file: _TIME.sub("", _PLACE.sub("", one.before)).strip("_-./ ") for file, one in found.items()}
     kinds = {(words[file], one.well) for file, one in found.items()}
     if len({(words[file], starts[file], one.well) for file, one in found.items()}) > len(kinds):
         tops = {file: dirname(one.before) for file, one in found.items()}
         are_folders = len(set(tops.values())) == len(set(starts.values())) and all(tops.values())
-        return tops if are_folders and not any(map(_TIME.search, tops.values())) else starts
+        names = tops if are_folders and not any(map(_TIME.search, tops.values())) else starts
+        return {
+            file: name if words[file] in name else f"{name} {words[file]}" for file, name in names.items()
+        }
     return words if len(set(words.values())) > 1 else dict.fromkeys(found, "")
 
 

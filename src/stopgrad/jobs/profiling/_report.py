@@ -33,7 +33,7 @@ def report_of(found: Profiles) -> str:
     title = escape(
         f"{name}: {counted(len(found.tested), 'treatment')} in {counted(len(screen.images), 'well')}"
     )
-    said = "".join(f"<p>{escape(one)}</p>" for one in conclusions(found.tested, noun))
+    said = "".join(f"<p>{escape(one)}</p>" for one in conclusions(found.tested, noun, screen.outliers))
     facts = (
         f"From {counted(int(screen.images.sum()), noun)} and the plate map {found.plate.name}, without "
         f"labels. {counted(int(screen.is_control.sum()), 'well')} are the controls. Replicates agree in: "

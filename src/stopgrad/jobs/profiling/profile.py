@@ -107,7 +107,7 @@ def profile(
         "treatment": found.design.by,
         "tested": profiles.tested,
         "hits": [one["treatment"] for one in profiles.tested if one["verdict"] == "hit"],
-        "says": list(conclusions(profiles.tested, profiles.noun)),
+        "says": list(conclusions(profiles.tested, profiles.noun, profiles.screen.outliers)),
         "noun": profiles.noun,
     }
     written = {key: str(places[key]) if places else None for key in ("out", "hits_table", "report")}
