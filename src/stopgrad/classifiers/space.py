@@ -158,7 +158,8 @@ class Space:
         ]
         shares = (self._weights[others][:, :, None] * weights[:, None]).flatten(0, 1)
         at_anchors = shares.new_zeros(len(self.reach), weights.shape[1])
-        spread = self.reach.T @ at_anchors.index_add_(0, self._attached[others].flatten(), shares)
+        at_anchors.index_add_(0, self._attached[others].flatten(), shares)
+        spread = (at_anchors.T @ self.reach).T  # with the large factor transposed, it takes ten times as long
         return torch.cat(direct).add_(self.at(rows, spread), alpha=self.locality)
 
     def kernels(self, rows: Tensor, localities: Sequence[float]) -> Tensor:
