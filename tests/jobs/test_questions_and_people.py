@@ -161,6 +161,7 @@ def test_where_two_people_disagree_both_answers_are_kept_listed_and_flagged(two,
         "001.png": [["Jörg", "dog"], ["Ana", "lynx"]],
     }
     assert flagged() == ["000.png", "001.png"]
+    assert other.get("state").json()["undo"]["words"] == "“dog” for 001.png"
     assert undo(ana) == "Took back: renaming “cat” to “lynx”."
     assert undo(other) == "Took back: “dog” for 001.png."  # each undoes their own
     ana.post("labels", json=[{"id": "000.png", "label": "cat", "before": "cat", "settles": True}])
