@@ -137,6 +137,21 @@ def test_the_run_keeps_the_map_for_every_table_also_after_a_move(run, stopgrad, 
     assert "Compound" not in pd.read_csv("classes.csv")
 
 
+def test_no_result_replaces_the_kept_map_and_no_column_of_it_passes_for_ours(run, stopgrad):
+    pd.read_csv("map.csv").assign(label="x", group="y", split="test").to_csv("map.csv", index=False)
+    before, command = Path("map.csv").read_bytes(), ("classify", run, "--labels", "labels.csv")
+    assert stopgrad(*command, "--plate", "map.csv", "--out", "classes.csv").status == 0
+    assert list(pd.read_csv("classes.csv"))[-3:] == ["map_label", "map_group", "map_split"]
+    for words in (("profile", run, "--out"), (*command, "--out"), (*command, "--counts")):
+        assert "would replace your plate map" in stopgrad(*words, "map.csv").err
+    assert Path("map.csv").read_bytes() == before
+
+
+def test_blank_controls_can_be_named(run):
+    write_map({well: (drug.replace("DMSO", ""), "") for well, (drug, _) in WELLS.items()})
+    assert sg.profile(run, plate="map.csv", control="compound=", quiet=True).controls == 8
+
+
 def test_wells_that_the_map_lacks_are_named_and_left_out(run):
     write_map({well: own for well, own in WELLS.items() if well != "D4"})
     result = sg.profile(run, plate="map.csv", quiet=True)

@@ -263,7 +263,12 @@ def test_doses_are_numbers_in_one_unit():
     assert doses_of(["0,5", "1,000"], "dose") == ({"0,5": 0.5, "1,000": 1}, "")
     assert doses_of(["0.5", "1,000"], "dose") == ({"0.5": 0.5, "1,000": 1000}, "")
     assert doses_of(["low", "1"], "dose") is None
-    for cells, said in ((["10", "1,000"], "two ways"), (["1 uM", "2 uM", "3 mg/ml"], "another unit")):
+    assert doses_of(["1 000 nM"], "dose") == ({"1 000 nM": 1000}, "nM")
+    for cells, said in (
+        (["10", "1,000"], "two ways"),
+        (["0,5", "1.000"], "two ways"),
+        (["1 uM", "2 uM", "3 mg/ml"], "another unit"),
+    ):
         with pytest.raises(UsageError, match=said):
             doses_of(cells, "dose")
     assert design(drug="DMSO,x,x,x", dose="0,500,1,2", unit=",nM,uM,uM").doses[1:] == [0.5, 1, 2]
@@ -273,6 +278,7 @@ def test_doses_are_numbers_in_one_unit():
     ("columns", "wanted"),
     [
         ({"drug 1": "DMSO,DMSO,x,x,", "drug 2": ",y,none,y,y"}, "control;y;x;x + y;y"),
+        ({"drug": "DMSO,\uff24\uff2d\uff33\uff2f,x"}, "control;control;x"),
         ({"drug": "DMSO,x,empty,Blank,medium"}, "control;x;;;medium"),
         ({"drug": "DMSO,x,,y,", "dose": "0,1,10,1,10"}, "control;x;;y;"),
         ({"drug": "DMSO,x,x", "cells/well": "500,500,900"}, "control;x, cells/well 500;x, cells/well 900"),

@@ -229,6 +229,14 @@ def kept_plates(run: Path) -> dict[str, PlateRequest]:
         raise UsageError(f"{file}: damaged; delete it, and give --plate again") from error
 
 
+def spare_maps(request: PlateRequest, run: Path, outputs: Mapping[str, object]) -> None:
+    """Raise `UsageError` if the output of some flag is the map that is named, or one that the run keeps."""
+    maps = {real(one.map) for one in (request, *kept_plates(run).values()) if isinstance(one.map, Path)}
+    for flag, place in outputs.items():
+        if isinstance(place, Path) and real(place) in maps:
+            raise UsageError(f"{flag} {place}: this would replace your plate map; choose another name")
+
+
 def _keep(run: Path, before: Mapping[str, PlateRequest], now: Mapping[str, PlateRequest]) -> None:
     maps = {key: {"link": list(Link.to(own.map, run)), **own.roles._asdict()} for key, own in now.items()}
     text = json.dumps(PLATE.stamped({"maps": maps}), indent=1)

@@ -6,6 +6,7 @@ controls differ too, such as the cell line, divides a plate into parts with thei
 
 import math
 import re
+import unicodedata
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
@@ -237,7 +238,7 @@ def _column(columns: Columns, name: str, flag: str) -> str:
 
 def _key(cell: str) -> str:
     """Return what the spellings of a value share, such as "dmso" and "DMSO", or "1" and "1.0"."""
-    text = " ".join(cell.casefold().split())
+    text = " ".join(unicodedata.normalize("NFKC", cell).casefold().split())
     return f"{float(text.replace(',', '.')):.15g}" if re.fullmatch(r"-?\d+([.,]\d{1,2})?", text) else text
 
 

@@ -10,6 +10,7 @@ _DOSE = re.compile(r"(\d[\d.,]*(?:[eE][-+]?\d+)?|[.,]\d+)\s*([^\W\d][^\d]*|%)?")
 _PREFIXED = re.compile(r"([fpnuµμm]?)(M|mol/l|g/ml|g/l)", re.IGNORECASE)
 _POWERS = {"f": -15, "p": -12, "n": -9, "u": -6, "µ": -6, "μ": -6, "m": -3, "": 0}
 _THOUSANDS = re.compile(r"[1-9]\d{0,2}(?:,\d{3})+")
+_GAP = re.compile(r"(?<=\d)[\s'’](?=\d{3}(?!\d))")
 
 
 def doses_of(cells: Collection[str], heading: str) -> tuple[dict[str, float], str] | None:
@@ -21,7 +22,7 @@ def doses_of(cells: Collection[str], heading: str) -> tuple[dict[str, float], st
     Raises:
         UsageError: if a comma may be a decimal point or divide thousands, or the units do not agree.
     """
-    matches = {cell: _DOSE.fullmatch(cell) for cell in cells if cell}
+    matches = {cell: _DOSE.fullmatch(_GAP.sub("", cell)) for cell in cells if cell}
     parts = {cell: (one[1], (one[2] or "").strip()) for cell, one in matches.items() if one}
     if not parts or len(parts) < len(matches):
         return None
@@ -30,6 +31,12 @@ def doses_of(cells: Collection[str], heading: str) -> tuple[dict[str, float], st
     if commas and not is_decimal and not any("." in number for number, _ in parts.values()):
         raise UsageError(
             f"--plate: the {heading} {commas[0]} can be read in two ways; write it without a comma"
+        )
+    if is_decimal and (
+        points := [one for one, _ in parts.values() if re.fullmatch(r"[1-9]\d{0,2}\.\d{3}", one)]
+    ):
+        raise UsageError(
+            f"--plate: the {heading} {points[0]} can be read in two ways; write it without a point"
         )
     try:
         values = {cell: float(one.replace(",", "." * is_decimal)) for cell, (one, _) in parts.items()}

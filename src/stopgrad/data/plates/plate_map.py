@@ -1,6 +1,7 @@
 """Read a plate map: a row for each well, or a grid like the plate for each variable."""
 
 import re
+import unicodedata
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -97,7 +98,7 @@ def read_plate_map(source: Place | Any) -> PlateMap:
 
 def plain(heading: str) -> str:
     """Return a heading without case, punctuation and CellProfiler's prefix."""
-    return re.sub(r"[\W_]", "", _PREFIX.sub("", heading).casefold())
+    return re.sub(r"[\W_]", "", _PREFIX.sub("", unicodedata.normalize("NFKC", heading)).casefold())
 
 
 def _rows_of_frame(frame: Any) -> list[Row]:

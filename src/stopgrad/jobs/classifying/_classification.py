@@ -19,7 +19,7 @@ from stopgrad.report.colours import colours_of
 from stopgrad.stored.run import Run
 
 DISPUTED = "disputed"
-RESERVED = ("class", "value", "group", "file", "object", "asked")
+RESERVED = ("class", "value", "group", "file", "object", "asked", "split", "confidence")
 """The table may lack these columns, but whoever reads it gives them a meaning."""
 
 

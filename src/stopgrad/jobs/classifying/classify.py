@@ -19,7 +19,7 @@ from stopgrad.jobs.classifying._outputs import OutputFiles
 from stopgrad.jobs.classifying.classified import Classified
 from stopgrad.jobs.classifying.shares import Sums, add_shares
 from stopgrad.jobs.inputs import Data, Inputs, data_changes, job
-from stopgrad.jobs.plates import PlateRequest, Values
+from stopgrad.jobs.plates import PlateRequest, Values, spare_maps
 from stopgrad.stored.links import real
 
 
@@ -113,6 +113,7 @@ def classify(
         outputs = OutputFiles.checked(out, counts, onnx, report, folders, link)
         if isinstance(labels, str | Path):
             outputs.spare(labels)
+        spare_maps(request, inputs.run, {"--out": outputs.out, "--counts": outputs.counts})
 
         if classifier is None or labels is not None or str(classifier) == NONE:
             others = [second] if isinstance(second, str | Path) else second

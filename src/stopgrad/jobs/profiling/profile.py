@@ -15,7 +15,7 @@ from stopgrad.jobs.classifying.result_files import result_files
 from stopgrad.jobs.images import ImageSource
 from stopgrad.jobs.inputs import Data, Inputs, data_changes, job
 from stopgrad.jobs.labelling._new_run import new_run_for
-from stopgrad.jobs.plates import PlateRequest, Values, check_channels, plate_for
+from stopgrad.jobs.plates import PlateRequest, Values, check_channels, plate_for, spare_maps
 from stopgrad.jobs.profiling._profiles import Profiles, TestedProfile
 from stopgrad.jobs.profiling._report import report_of
 from stopgrad.jobs.tables import check_result, write_table
@@ -81,8 +81,8 @@ def profile(
         >>> result.hits, result.table.shape  # doctest: +SKIP
     """
     request, places = PlateRequest.of(plate, control, positive, treatment), _places(out)
-    if isinstance(request.map, Path) and request.map.resolve() in map(Path.resolve, places.values()):
-        raise UsageError(f"--out {out}: this would replace your plate map; choose another name")
+    for place in places.values():
+        spare_maps(request, Path(images), {"--out": place})
     with display(not quiet), listed_once():
         source = _source(
             images, data_changes(data, tile=tile, objects=objects), request, device, time, weights
