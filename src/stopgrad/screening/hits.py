@@ -71,7 +71,7 @@ class Tested(TypedDict):
 Row = TypeVar("Row", bound=Tested)
 
 
-class _Test(NamedTuple):
+class _PValues(NamedTuple):
     """The p-values as the wells are, and beside their places."""
 
     plain: float
@@ -228,7 +228,7 @@ class Screen:
             is_related = np.isin(self._series[own], self._series[wells[~self.is_control[wells]]])
             yield positions, np.flatnonzero(np.isin(own, wells)), is_related
 
-    def _test(self, treated: Ints) -> _Test | None:
+    def _test(self, treated: Ints) -> _PValues | None:
         if not len(treated) or len(controls := self.controls_of(treated)) < FEWEST_CONTROLS:
             return None
         wells = np.sort(np.r_[treated, controls])
@@ -240,7 +240,7 @@ class Screen:
         expected = [positions.expected(*own) for positions, *own in self._on_each_plate(wells)]
         placed = values - np.concatenate([one.effects for one in expected])
         covariance = np.diag(variances) + block_diag(*(one.covariance for one in expected))
-        return _Test(
+        return _PValues(
             p_value(values, is_treated, plates, np.diag(variances)),
             p_value(placed, is_treated, plates[:, :0], covariance),
             is_replicated(values, is_treated, plates, variances),

@@ -103,7 +103,7 @@ def fields_by_well(files: Sequence[str]) -> list[str]:
     return [wells[file] for file in files] if has_several else []
 
 
-class _Found(NamedTuple):
+class _InPath(NamedTuple):
     well: str
     before: str
     after: str
@@ -127,7 +127,7 @@ def wells_of(
     return {file: Well(on_plates[file], one.well, times[file]) for file, one in found.items()}
 
 
-def wells_in_paths(files: Collection[str], mapped: Collection[str]) -> dict[str, _Found]:
+def wells_in_paths(files: Collection[str], mapped: Collection[str]) -> dict[str, _InPath]:
     """Choose the place in the paths that names the well. Others may look alike, as in ``P1_B02_F03``."""
     ranked = []
     for spelling, found in _readings(files):
@@ -153,14 +153,14 @@ def wells_in_paths(files: Collection[str], mapped: Collection[str]) -> dict[str,
     return best
 
 
-def _readings(files: Collection[str]) -> Iterator[tuple[int, dict[str, _Found]]]:
+def _readings(files: Collection[str]) -> Iterator[tuple[int, dict[str, _InPath]]]:
     """Yield the first match of each spelling in all paths, the second, the last, and so on."""
     for spelling, pattern in enumerate(_SPELLINGS):
-        places = defaultdict[int, dict[str, _Found]](dict)
+        places = defaultdict[int, dict[str, _InPath]](dict)
         for file in files:
             path = splitext(without_identifier(file))[0]
             matches = [
-                _Found(well, path[: match.start()], path[match.end() :])
+                _InPath(well, path[: match.start()], path[match.end() :])
                 for match in pattern.finditer(path)
                 if (well := well_at(match[1], match[2]))
             ]
@@ -169,7 +169,7 @@ def _readings(files: Collection[str]) -> Iterator[tuple[int, dict[str, _Found]]]
         yield from ((spelling, found) for found in places.values())
 
 
-def _plates_of(found: Mapping[str, _Found], plates: Collection[str], folder: str) -> dict[str, str]:
+def _plates_of(found: Mapping[str, _InPath], plates: Collection[str], folder: str) -> dict[str, str]:
     seen = _plates_in_paths(found)
     if not plates:
         _check_plates(set(seen.values()))
@@ -213,7 +213,7 @@ def plates_among(names: Collection[str], files: Collection[str]) -> list[str]:
     return [name for name in patterns if re.sub(r"\d+", "", name) in shapes]
 
 
-def _plates_in_paths(found: Mapping[str, _Found]) -> dict[str, str]:
+def _plates_in_paths(found: Mapping[str, _InPath]) -> dict[str, str]:
     """Tell plates apart by the word "plate", or by what comes before a well that occurs again."""
     matches = {file: _PLATE.search(f"{one.before}/{one.after}") for file, one in found.items()}
     words = {file: match[0] if match else "" for file, match in matches.items()}
@@ -244,7 +244,7 @@ def _plate_named(path: str, patterns: Mapping[str, re.Pattern[str]]) -> str:
     return min(((one.start(), -one.end(), plate) for one, plate in matches if one), default=(0, 0, ""))[2]
 
 
-def _times_of(found: Mapping[str, _Found]) -> dict[str, str]:
+def _times_of(found: Mapping[str, _InPath]) -> dict[str, str]:
     """Return the time point of each file, if some well has several."""
     times = {file: " ".join(_TIME.findall(without_identifier(file))) for file in found}
     wells = {one.well for one in found.values()}

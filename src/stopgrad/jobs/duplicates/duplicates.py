@@ -61,7 +61,7 @@ def duplicates(
         for name, split, score in zip(group["ids"], group["splits"], group["scores"], strict=True)
     ]
     names = ("id", "group", "split", "across_splits", "exact", "score")
-    columns = {name: [row[at] for row in rows] for at, name in enumerate(names)}
+    columns: dict[str, list[Any]] = {name: [row[at] for row in rows] for at, name in enumerate(names)}
     columns |= columns_of_map(source.inputs, columns["id"], names)
     about = embedded.described()
     about["images"] -= len(lost)
