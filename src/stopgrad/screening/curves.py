@@ -63,7 +63,7 @@ def curve_of(doses: Floats, values: Floats) -> Curve:
     if len(tried) < FEWEST_DOSES or freedom < 2:
         return curve
     total = np.sum((values - values.mean()) ** 2)
-    error, found, covariance = _best_fit(doses, values, tried) if total > 1e-12 else (total, None, None)
+    error, found, covariance = _best_fit(doses, values, tried) if total > 1e-12 else (total, None, np.eye(4))
     if found is None and total > 1e-12:
         curve["verdict"] = UNCERTAIN
         return curve

@@ -181,7 +181,7 @@ class Screen:
         if len(wells):
             lengths = np.linalg.norm(self.profiles[wells], axis=1)
             unit = np.nanmax(self.distances[wells] / lengths.clip(1e-12), initial=0) or np.nan
-            distance = np.linalg.norm(self.profiles[wells].mean(0)) * unit
+            distance = float(np.linalg.norm(self.profiles[wells].mean(0)) * unit)
         if self.values.shape[1] > 1:
             precision = mean_average_precision(self.profiles, self.parts, self.is_control, wells)
         return Tested(
@@ -209,12 +209,14 @@ class Screen:
         is_edge = np.isin(rows, (0, height - 1)) | np.isin(columns, (0, width - 1))
         if not is_edge.any():  # the outer wells are often left empty
             is_edge = np.isin(rows, (1, height - 2)) | np.isin(columns, (1, width - 2))
-        of_wells = self.profiles, self._variances, rows, columns, is_edge, self.is_control
         compounds, plates = np.where(np.array(self.design.kinds) == TREATED, self._series, -1), {}
         doses = np.array(self.design.doses)
         for part in np.unique(self.parts[self.is_usable]).tolist():
             own = np.flatnonzero(self.is_usable & (self.parts == part))
-            plates[part] = own, Positions(*(one[own] for one in of_wells), compounds[own], doses[own])
+            plates[part] = own, Positions(
+                self.profiles[own], self._variances[own], rows[own], columns[own], is_edge[own],
+                self.is_control[own], compounds[own], doses[own],
+            )  # fmt: skip
         return plates
 
     @cached_property
@@ -237,7 +239,7 @@ class Screen:
         is_treated, plates = ~self.is_control[wells], (parts[:, None] == np.unique(parts)).astype(float)
         if len(controls) - plates.shape[1] < FEWEST_CONTROLS - 1:
             return None
-        expected = [positions.expected(*own) for positions, *own in self._on_each_plate(wells)]
+        expected = [plate.expected(own, related) for plate, own, related in self._on_each_plate(wells)]
         placed = values - np.concatenate([one.effects for one in expected])
         covariance = np.diag(variances) + block_diag(*(one.covariance for one in expected))
         return _PValues(
@@ -248,7 +250,7 @@ class Screen:
 
     def _position(self, wells: Ints, verdict: str) -> tuple[str, float]:
         """Return the likeliest cause among the places of some wells, and the share that all explain."""
-        each = [positions.beside_controls(*own) for positions, *own in self._on_each_plate(wells)]
+        each = [plate.beside_controls(own, related) for plate, own, related in self._on_each_plate(wells)]
         effect = self.profiles[wells].mean(0)
         shares = np.concatenate([effects for effects, _ in each], 1).mean(1) @ effect / (effect @ effect)
         if (explained := float(np.clip(shares.sum(), 0, 1))) >= EXPLAINS:

@@ -188,7 +188,7 @@ class Positions:
 
 def _bumps(rows: Ints, columns: Ints) -> Floats:
     """Return the terms (W, K) of a Gaussian process that is smooth over a quarter of the plate's length."""
-    reach = max(np.ptp(rows), np.ptp(columns), 8) / 4
+    reach = max(int(np.ptp(rows)), int(np.ptp(columns)), 8) / 4
     apart = (rows[:, None] - rows) ** 2 + (columns[:, None] - columns) ** 2
     sizes, shapes = np.linalg.eigh(np.exp(-apart / reach**2 / 2))
     return np.asarray(shapes * np.sqrt(sizes.clip(0)))[:, -_BUMPS:]

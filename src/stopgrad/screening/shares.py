@@ -111,7 +111,8 @@ def _tested(screen: Screen, ends: Floats, risk: float) -> list[TestedShare]:
         means = [float(ends[one, 0].mean()) if len(one) else None for one in (wells, controls)]
         if row["verdict"] in (HIT, CANDIDATE, POSITION):
             sides = sorted((wells, controls), key=lambda one: ends[one, 0].mean())
-            if not _is_beyond_errors(*((ends[one], screen.images[one]) for one in sides), risk / len(tested)):
+            lower, higher = ((ends[one], screen.images[one]) for one in sides)
+            if not _is_beyond_errors(lower, higher, risk / len(tested)):
                 row["verdict"] = WITHIN_ERRORS
         rows.append(TestedShare(**row, share=means[0], in_controls=means[1]))
     return in_order(rows)

@@ -6,6 +6,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from itertools import islice
+from typing import Any
 
 from stopgrad.data.decoding.channel_names import channel_paths, without_identifier
 from stopgrad.data.decoding.formats.channel_files import joined_shape
@@ -35,7 +36,7 @@ _FOLDERS, _FILES = 20, 200
 """So many folders, and files in each, are searched for channels."""
 
 
-def usual_channels(tree: Mapping[str, Iterable[str]]) -> dict[str, str]:
+def usual_channels(tree: Mapping[Any, Iterable[str]]) -> dict[str, str]:
     """Return the files of one image by their channels, if most files of a folder seem to be channels."""
     for names in islice(tree.values(), _FOLDERS):
         pictures, first = defaultdict[tuple[str, str], dict[str, str]](dict), list(islice(names, _FILES))

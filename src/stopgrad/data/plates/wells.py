@@ -179,7 +179,7 @@ def _plates_of(found: Mapping[str, _InPath], plates: Collection[str], folder: st
     is_other = all(_PLATE.search(f"{folder}/{one.before}") for one in found.values()) and not any(
         named.values()
     )
-    if len(plates) == 1 and not any(seen.values()) and not (is_other and _PLATE.fullmatch(*plates)):
+    if len(plates) == 1 and not any(seen.values()) and not (is_other and _PLATE.fullmatch(min(plates))):
         return dict.fromkeys(found, next(iter(plates)))
     if not any(named.values()):
         raise UsageError(
