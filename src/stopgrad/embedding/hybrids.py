@@ -76,7 +76,7 @@ class Hybrids:
         """
         rows, places = np.unique(pairs, return_inverse=True)
         of_images = keys_of(self._part.take(torch.from_numpy(rows)), self._how)[places.reshape(pairs.shape)]
-        keys = np.array([[_key(*pair, swap) for swap in swaps] for pair in of_images.tolist()])
+        keys = np.array([[_key(host, donor, swap) for swap in swaps] for host, donor in of_images.tolist()])
         store = VectorStore([cache_folder() / "vectors" / f"hybrids-{self._how.hex()[:32]}"] * keeps)
         store.refresh()
         lacking = np.flatnonzero((store.find(keys.ravel()) < 0).reshape(keys.shape).any(1))
@@ -104,7 +104,7 @@ class Hybrids:
                 return _Input(viewed(pixels[None])[0], _grid(embedder.size))
             side = objects.side_of(stored := part.row(row))
             corner = objects.places[stored, :2] - (side - objects.places[stored, 2:4] + 1) // 2
-            regions = self._regions(objects, stored, *corner, side, pixels.shape[1])
+            regions = self._regions(objects, stored, corner[0], corner[1], side, pixels.shape[1])
             within = viewed(
                 torch.from_numpy(255 * np.stack([regions == OBJECT, regions <= RIM])).byte()[None]
             )

@@ -126,7 +126,7 @@ class Explainer:
             factors += [Factor(CHANNEL, name, name, Transplant(tuple(group.tolist())))] * (len(channels) > 1)
         if (objects := objects_of(self.part)) is None:
             squares = dict(enumerate(_SQUARES.split(",")))
-            regions = {name: (at,) for at, name in squares.items()}
+            regions: dict[str, tuple[int, ...]] = {name: (at,) for at, name in squares.items()}
             if not in_squares:
                 regions = {
                     "middle": regions["middle"],
