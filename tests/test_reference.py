@@ -55,6 +55,11 @@ def test_the_examples_that_need_files_run_in_order(documented, draw, tmp_path, m
         Path("photos", name).parent.mkdir(parents=True, exist_ok=True)
         Image.fromarray(draw(32, 32, i)).save(Path("photos", name))
     Path("labels.csv").write_text("id,label,asked\n" + "".join(f"{one},{one[:4]},\n" for one in names[:20]))
+    wells = [f"{row}{column:02}" for row in "ABCD" for column in range(1, 5)]
+    Path("fields").mkdir()
+    for i, well in enumerate(wells):
+        Image.fromarray(draw(32, 32, i)).save(f"fields/{well}_s1.png")
+    Path("map.csv").write_text("drug,1,2,3,4\n" + "".join(f"{row},DMSO,a,b,DMSO\n" for row in "ABCD"))
 
     for function in documented:
         skipped = [example.source for example in examples(function) if doctest.SKIP in example.options]

@@ -77,7 +77,7 @@ def profile(
         UsageError: for bad input, such as a map that does not fit the images, or a plate without controls.
 
     Examples:
-        >>> result = sg.profile("fields", plate="map.csv", control="DMSO", objects="masks")  # doctest: +SKIP
+        >>> result = sg.profile("fields", plate="map.csv", control="DMSO")  # doctest: +SKIP
         >>> result.hits, result.table.shape  # doctest: +SKIP
     """
     request, places = PlateRequest.of(plate, control, positive, treatment), _places(out)
