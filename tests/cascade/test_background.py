@@ -266,7 +266,7 @@ def test_a_folder_finds_its_own_run_again_and_takes_no_other(waves, cheap_run):
     for images, data, weights in (
         (waves.name, None, None),
         (waves, {"tile": 16}, None),
-        (waves, None, "patches"),
+        (waves, None, "hf:timm/resnet18.a1_in1k"),
     ):
         assert NewRun.of(images, data, "cpu", weights=weights).out.name == f"{first.out.name}-2"
     assert new_run_for(cheap_run, None, "cpu") is None

@@ -22,7 +22,7 @@ from stopgrad.data.sources import DataSettings
 from stopgrad.data.sources.in_memory import ImagesLike, as_data, is_settings, labels_in_order
 from stopgrad.errors import UsageError, first_line
 from stopgrad.jobs.describing.wishes import NO_WISHES, Wishes
-from stopgrad.jobs.plates import NO_PLATE, PlateRequest
+from stopgrad.jobs.plates import NO_PLATE, PlateRequest, Values
 from stopgrad.labels.defaults import is_copy
 from stopgrad.labels.derived import with_present_labels
 from stopgrad.labels.record import Record
@@ -127,6 +127,10 @@ class Inputs:
     ) -> "Inputs":
         """Return the same inputs with these arguments of a job."""
         return replace(self, wishes=Wishes.of(surroundings, measurements, "name" in self.data, exports))
+
+    def with_plate(self, plate: Any, control: Values, positive: Values, treatment: Values) -> "Inputs":
+        """Return the same inputs with these arguments of a job."""
+        return replace(self, plate=PlateRequest.of(plate, control, positive, treatment))
 
     def with_run(self, run: Path) -> "Inputs":
         """Return the same inputs for a run that is yet to be loaded."""

@@ -27,6 +27,8 @@ from stopgrad.jobs.classifying.map_folder import LAYERS, TABLES, MapFolder
 from stopgrad.jobs.classifying.result_files import ResultFiles, result_files
 from stopgrad.jobs.counts import count_columns, found_columns, plate_columns
 from stopgrad.jobs.images import ImageSource
+from stopgrad.jobs.inputs import Inputs
+from stopgrad.jobs.plates import spare_maps
 from stopgrad.jobs.tables import check_result, write_table
 from stopgrad.report.page import write_page
 
@@ -91,6 +93,10 @@ class OutputFiles:
         for flag, place in self._tables.items():
             if resolved(place_of(labels)) in (resolved(place), resolved(MapFolder(place).place)):
                 raise UsageError(f"{flag} {place}: this is your table of labels; choose another name")
+
+    def spare_maps(self, inputs: Inputs) -> None:
+        """The same for the plate maps of some inputs."""
+        spare_maps(inputs.plate, inputs.run, self._tables)
 
     def check_for(self, source: ImageSource) -> None:
         """Raise `UsageError` if the maps or the class folders of these images cannot be written."""

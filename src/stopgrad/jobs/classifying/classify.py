@@ -1,7 +1,6 @@
 """`stopgrad classify`: a class, or a measurement, for every image."""
 
 from collections.abc import Sequence
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -19,8 +18,6 @@ from stopgrad.jobs.classifying._outputs import OutputFiles
 from stopgrad.jobs.classifying.classified import Classified
 from stopgrad.jobs.classifying.shares import Sums, add_shares
 from stopgrad.jobs.inputs import Data, Inputs, data_changes, job
-from stopgrad.jobs.plates import PlateRequest, Values, spare_maps
-from stopgrad.stored.links import real
 
 
 @job()
@@ -33,8 +30,8 @@ def classify(
     folders: str | Path | None = None, link: bool = False, objects: str | Path | None = None,
     sums: Sums = None, second: str | Path | Sequence[str | Path] = (),
     surroundings: str | bool | None = None, measurements: str | Path | None = None,
-    question: str | None = None, plate: Any = None, control: Values = None, positive: Values = None,
-    treatment: Values = None,
+    question: str | None = None, plate: Any = None, control: str | Sequence[str] | None = None,
+    positive: str | Sequence[str] | None = None, treatment: str | Sequence[str] | None = None,
 ) -> Classified:  # fmt: skip
     """Give every image a class, from however few labels. Measurements get a regression.
 
@@ -96,14 +93,12 @@ def classify(
         changes = data_changes(data, tile=tile, objects=objects, batch=batch, label=question)
         given, may_change = Path(run), classifier is None or str(classifier) == NONE
 
-        request = PlateRequest.of(plate, control, positive, treatment)
-
         def opened(run: Path) -> Inputs:
             inputs = Inputs.open(run, changes, labels, device, model=model, exact=exact, lazily=True)
-            inputs = replace(inputs, plate=request)
+            inputs = inputs.with_plate(plate, control, positive, treatment)
             return inputs.with_wishes(surroundings, measurements, exports=onnx is not None)
 
-        if not may_change and real(Path(str(classifier))) == real(given):  # it stands for the run's labels
+        if not may_change and Path(str(classifier)).resolve() == given.resolve():  # the run's own labels
             inputs = opened(classifier := corrected(given))
         else:
             inputs = opened(corrected(given) if may_change else given)
@@ -113,7 +108,7 @@ def classify(
         outputs = OutputFiles.checked(out, counts, onnx, report, folders, link)
         if isinstance(labels, str | Path):
             outputs.spare(labels)
-        spare_maps(request, inputs.run, {"--out": outputs.out, "--counts": outputs.counts})
+        outputs.spare_maps(inputs)
 
         if classifier is None or labels is not None or str(classifier) == NONE:
             others = [second] if isinstance(second, str | Path) else second
