@@ -131,6 +131,15 @@ def test_one_bad_control_hides_no_hit_and_is_named():
     assert Screen(layout(IN_ROWS), values, np.full(96, 100)).outliers == ["B01"]
 
 
+def test_two_wells_with_unlike_accidents_are_no_hit():
+    drugs = np.where(np.isin(COLUMNS, (0, 11)), "DMSO", np.char.add("d", np.arange(96).astype(str)))
+    drugs[[28, 67]] = "x"
+    for second, verdict in ((EFFECT, "hit"), (np.roll(EFFECT, 7), "candidate")):
+        values = noise(0)
+        values[[28, 67]] += 2 * np.stack([EFFECT, second])
+        assert rows_of(layout(drugs), values)["x"]["verdict"] == verdict
+
+
 def test_a_gradient_is_named_and_hides_no_hit():
     values = noise(1) + COLUMNS[:, None] / 8 * EFFECT + (ONE_SIDE == "d9")[:, None] * np.roll(EFFECT, 12)
     rows = rows_of(layout(ONE_SIDE), values)

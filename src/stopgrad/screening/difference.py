@@ -19,6 +19,8 @@ RIDGE = 3.0
 """A component counts by half if its variance is this multiple of the median."""
 CONFIRMED = 0.05
 """The level at which the other replicates must agree with the farthest."""
+ALIKE = 0.4
+"""The least cosine between the farthest replicate and the others. Two accidents are seldom so alike."""
 FAR, ACCIDENT = 4.0, 0.01
 """An outlier is so many times as far from the controls as their median, and significant at this level."""
 
@@ -73,7 +75,14 @@ def is_replicated(values: Floats, is_treated: Mask, plates: Floats, variances: F
     """
     farthest = np.argmax(np.where(is_treated, np.linalg.norm(values, axis=1) / np.sqrt(variances), -1))
     rest = np.arange(len(values)) != farthest
-    if not is_treated[rest].any() or values[rest & is_treated].mean(0) @ values[farthest] <= 0:
+    if not is_treated[rest].any():
+        return False
+    # all wells differ in the directions in which the controls do, so these show no agreement
+    _, lengths, axes = np.linalg.svd(values[~is_treated], full_matrices=False)
+    damping = 1 - (1 + lengths**2 / max(RIDGE * np.median(lengths**2), 1e-300)) ** -0.5
+    pair = np.stack([values[farthest], values[rest & is_treated].mean(0)])
+    pair = pair - pair @ axes.T * damping @ axes
+    if pair[0] @ pair[1] <= ALIKE * np.linalg.norm(pair, axis=1).prod():
         return False
     return p_value(values[rest], is_treated[rest], plates[rest], np.diag(variances[rest])) <= CONFIRMED
 
