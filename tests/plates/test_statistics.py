@@ -140,6 +140,42 @@ def test_two_wells_with_unlike_accidents_are_no_hit():
         assert rows_of(layout(drugs), values)["x"]["verdict"] == verdict
 
 
+@pytest.mark.parametrize(
+    ("pair", "unlucky", "verdict"),
+    [
+        ([28, 67], [], "hit"),
+        ([28, 67], [3, 40, 53, 80], "candidate"),
+        ([28, 67], [31], "hit"),
+        ([28, 33], [31], "candidate"),
+    ],
+)
+def test_two_wells_with_the_accident_of_other_wells_are_no_hit(pair, unlucky, verdict):
+    drugs = np.char.add("d", (np.random.default_rng(0).permutation(96) // 2).astype(str))
+    drugs[np.isin(COLUMNS, (0, 11))], drugs[pair] = "DMSO", "x"
+    values = noise(0)
+    values[pair + unlucky] += 2 * EFFECT
+    assert rows_of(layout(drugs), values)["x"]["verdict"] == verdict
+
+
+def test_compounds_that_act_alike_in_all_their_wells_are_no_accidents():
+    drugs = np.char.add("d", (np.random.default_rng(0).permutation(96) // 2).astype(str))
+    drugs[np.isin(COLUMNS, (0, 11))] = "DMSO"
+    drugs[[28, 67, 3, 40, 53, 80]] = [*"xxyyzz"]
+    assert named("hit", layout(drugs), noise(0) + 2 * np.isin(drugs, [*"xyz"])[:, None] * EFFECT) == {*"xyz"}
+
+
+@pytest.mark.parametrize(
+    ("wells", "size", "verdict"),
+    [([26, 27, 28, 29], 0.5, "position"), ([26, 27, 28, 29], 2, "hit"), ([14, 27, 40, 53], 0.5, "hit")],
+)
+def test_a_small_difference_of_one_row_is_no_hit(wells, size, verdict):
+    is_treated = np.isin(np.arange(96), wells)
+    row = rows_of(layout(np.where(is_treated, "x", "DMSO")), noise(0) + size * is_treated[:, None] * EFFECT)[
+        "x"
+    ]
+    assert (row["verdict"], row["position"]) == (verdict, "rows" * (verdict == "position"))
+
+
 def test_a_gradient_is_named_and_hides_no_hit():
     values = noise(1) + COLUMNS[:, None] / 8 * EFFECT + (ONE_SIDE == "d9")[:, None] * np.roll(EFFECT, 12)
     rows = rows_of(layout(ONE_SIDE), values)

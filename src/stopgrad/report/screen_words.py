@@ -8,7 +8,7 @@ from stopgrad.data.usual_names import counted, some
 
 MEANINGS = {
     "hit": "differs from the controls in several wells, beyond what its place on the plate does",
-    "candidate": "differs from the controls in one well, which may be an accident; it needs replicates",
+    "candidate": "differs in one well only, or as untreated wells do by accident; it needs more replicates",
     "position": "differs from the controls, but its place on the plate may be the cause",
     "sparse": "has less than half as many cells or fields as the controls, so its test says little",
     "within the classifier's errors": "differs by no more than counting and the classifier may err",
@@ -34,7 +34,7 @@ def conclusions(tested: Sequence[JsonObject], noun: str, outliers: Sequence[str]
     if untested := len(tested) - len(done) - sum(not one["images"] for one in tested):
         yield f"Too few controls to tell for {counted(untested, 'treatment')}. A test needs four wells."
     said = {
-        "candidate": "Candidates, which stand out in one well",
+        "candidate": "Candidates, which may be accidents",
         "position": "These differ, but their place on the plate may be the cause",
         "within the classifier's errors": "These differ, but within the errors of counting and classifying",
         "sparse": f"Less than half as many {noun}s as the controls",

@@ -1,7 +1,8 @@
 """Which treatments differ from the controls. The well is the unit.
 
 Each treatment gets the test of `difference.py`. But real wells have accidents, and their place on the plate
-changes them. So a hit must also differ from what is expected at its place, and must not rest on one well.
+changes them. So a hit must also differ from what is expected at its place, and must rest neither on one well
+nor on an accident that other wells have too.
 
 Shapes: W wells, D width of the profiles, n wells of one test.
 """
@@ -17,8 +18,8 @@ from scipy.linalg import block_diag
 
 from stopgrad.data.plates.design import CONTROL, POSITIVE, TREATED, Design
 from stopgrad.data.plates.wells import plate_shape
-from stopgrad.screening.difference import is_replicated, outliers, p_value
-from stopgrad.screening.position import CAUSES, Positions
+from stopgrad.screening.difference import along_effect, chance_of_accident, is_replicated, outliers, p_value
+from stopgrad.screening.position import CAUSES, PEERS, Positions
 from stopgrad.screening.profiles import (
     Floats,
     Ints,
@@ -36,6 +37,10 @@ FEW = 0.5
 """With less than this share of the controls' cells, a test that shows nothing says little."""
 EXPLAINS = 0.25
 """From this share of a difference on, the position is named as a cause."""
+APART = 2.0
+"""The least distance of a hit that lies in one row or column, if no other compounds show what that does."""
+QUIET = 0.25
+"""Wells with less than this share of an effect do not have it."""
 HIT, CANDIDATE, POSITION, SAME = "hit", "candidate", "position", "no difference shown"
 FEW_CONTROLS, SPARSE, WITHIN_ERRORS = "too few controls", "sparse", "within the classifier's errors"
 VERDICTS = (HIT, CANDIDATE, POSITION, SPARSE, WITHIN_ERRORS, FEW_CONTROLS, SAME)
@@ -72,10 +77,11 @@ Row = TypeVar("Row", bound=Tested)
 
 
 class _PValues(NamedTuple):
-    """The p-values as the wells are, and beside their places."""
+    """The p-values as the wells are, beside their places, and beside the accidents of other wells."""
 
     plain: float
     placed: float
+    accident: float
     is_replicated: bool
 
 
@@ -159,16 +165,23 @@ class Screen:
         tests = {name: test for name in self.replicates if (test := self._test(self.usable(name)))}
         plain = adjusted([test.plain for test in tests.values()])
         both = adjusted([max(test.plain, test.placed) for test in tests.values()])
+        every = adjusted([max(test.plain, test.placed, test.accident) for test in tests.values()])
         rows = {name: self._described(name) for name in self.replicates}
-        for (name, test), alone, q in zip(tests.items(), plain, both, strict=True):
+        for (name, test), alone, q, strictest in zip(tests.items(), plain, both, every, strict=True):
             row = rows[name]
             row["p"], row["q"] = max(test.plain, test.placed), float(q)
             if q <= risk:
-                row["verdict"] = HIT if test.is_replicated else CANDIDATE
+                row["verdict"] = HIT if test.is_replicated and strictest <= risk else CANDIDATE
             else:
                 row["verdict"] = POSITION if alone <= risk else SAME
             if row["verdict"] != SAME:
                 row["position"], row["explained"] = self._position(self.usable(name), row["verdict"])
+            if (
+                row["verdict"] == HIT
+                and (row["distance"] or np.inf) < APART
+                and (line := self._own_line(name))
+            ):
+                row["verdict"], row["position"] = POSITION, line
         for row in rows.values():
             if row["verdict"] in (SAME, FEW_CONTROLS) and row["of_controls"] < FEW:
                 row["verdict"] = SPARSE
@@ -202,9 +215,14 @@ class Screen:
         return np.asarray(1 + share * np.maximum(usual / self.images.clip(1) - 1, 0))
 
     @cached_property
+    def _places(self) -> Ints:
+        """The rows and the columns (2, W)."""
+        return np.array([(well.row, well.column) for well in self.design.wells]).T
+
+    @cached_property
     def _plates(self) -> dict[int, tuple[Ints, Positions]]:
         """The usable wells of each part, and their model."""
-        rows, columns = np.array([(well.row, well.column) for well in self.design.wells]).T
+        rows, columns = self._places
         height, width = plate_shape(self.design.wells)
         is_edge = np.isin(rows, (0, height - 1)) | np.isin(columns, (0, width - 1))
         if not is_edge.any():  # the outer wells are often left empty
@@ -245,8 +263,34 @@ class Screen:
         return _PValues(
             p_value(values, is_treated, plates, np.diag(variances)),
             p_value(placed, is_treated, plates[:, :0], covariance),
+            self._accident(treated, controls),
             is_replicated(values, is_treated, plates, variances),
         )
+
+    def _accident(self, treated: Ints, controls: Ints) -> float:
+        """Return `chance_of_accident`, among all controls and the wells whose replicates are like these.
+
+        If the treated wells share a row or a column, it is also taken within that, and the larger one counts.
+        """
+        if len(treated) < 2:
+            return 0.0
+        along = along_effect(self.profiles, treated, controls)
+        is_other = self.is_usable & (np.array(self.design.kinds) == CONTROL)
+        for wells in map(self.usable, self.replicates):
+            if len(wells) > 1 and wells[0] != treated[0]:
+                is_other[wells] = (along[wells].sum() - along[wells]) / (len(wells) - 1) < QUIET
+        within = [lines == lines[treated[0]] for lines in self._places if not np.ptp(lines[treated])]
+        return max(chance_of_accident(along[treated], along[is_other & one]) for one in (True, *within))
+
+    def _own_line(self, treatment: str) -> str:
+        """Return "rows" or "columns" if one has most wells of a treatment, and too few of other compounds."""
+        wells = self.usable(treatment)
+        is_other = self.is_usable & ~self.is_control & (self._series != self._series[wells[0]])
+        for cause, lines in zip(CAUSES, self._places, strict=False):
+            is_there = lines == np.bincount(lines[wells]).argmax()
+            if 2 * is_there[wells].sum() > len(wells) and np.sum(is_there & is_other) < PEERS:
+                return cause
+        return ""
 
     def _position(self, wells: Ints, verdict: str) -> tuple[str, float]:
         """Return the likeliest cause among the places of some wells, and the share that all explain."""
