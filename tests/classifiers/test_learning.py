@@ -253,3 +253,14 @@ def test_suggestions_are_fitted_again_unless_few_labels_add_to_many():
     assert choice._teach_alike(before, with_labels(slice(-24, None), 0))
     for rows, number in ((slice(-100, None), 0), (-1, 2), (0, 1), (0, -1)):
         assert not choice._teach_alike(before, with_labels(rows, number))
+
+
+def test_remembered_scores_are_those_of_the_fit_in_any_order_and_follow_a_corrected_label():
+    vectors, truth = clusters(40, 40, 40, noise=0.5)
+    space, labels = Space(vectors), labelled(truth, range(0, 120, 4))
+    score, every = choice._scorer(space, labels, 2), torch.arange(120)
+    wanted = choice._scorer(Space(vectors), labels, 2)(every)
+    for rows in ([7, 90, 3], [90, 8, 7, 7], []):
+        torch.testing.assert_close(score(every[rows]), wanted[rows])
+    swapped = Labels(labels.classes, np.where(labels.known, 2 - labels.index, -1), labels.asked)
+    assert (choice._scorer(space, swapped, 2)(every).argmax(1) == 2 - wanted.argmax(1)).all()

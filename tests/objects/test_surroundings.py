@@ -1,6 +1,7 @@
 """The surroundings of an object count only where the labels show that they help, or the user says so."""
 
 import shutil
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
@@ -10,6 +11,7 @@ import torch
 import stopgrad as sg
 from stopgrad.classifiers import surroundings
 from stopgrad.errors import UsageError
+from stopgrad.jobs.describing import questions
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling.figures import assess
 from stopgrad.jobs.labelling.labelling import Labelling
@@ -171,6 +173,24 @@ def test_the_page_asks_about_cells_among_others_and_says_what_counts(run):
     assert names <= moved.keys()
     assert any(offer.row == asked[-len(names)] for offer in next_images(work))
     assert any("rest on each object itself" in note for note in assess(work)["notes"])
+
+
+def test_a_few_answers_among_many_are_weighed_at_the_next_pause(run, monkeypatch):
+    write_moved("home")
+    work = Labelling.open(Inputs.open(run, labels="home/labels.csv"))
+    work.questions.renew(known := work.record.read())
+
+    def is_due(changes):
+        index, rows = known.labels.index.copy(), np.flatnonzero(known.labels.known)[:changes]
+        index[rows] = 1 - index[rows]
+        return work.questions.is_due(replace(known, labels=replace(known.labels, index=index)))
+
+    monkeypatch.setattr(questions, "GROWTH", 2.5 / known.labels.known.sum())
+    assert is_due(1)
+    monkeypatch.setattr(questions, "MANY", 5)
+    assert (is_due(2), is_due(3)) == (False, True)
+    monkeypatch.setattr(questions, "PAUSE", 0)
+    assert (is_due(0), is_due(1)) == (False, True)
 
 
 @pytest.mark.parametrize("layers", ["fields", "rings"])

@@ -41,7 +41,7 @@ PREPARED = 5000
 GROWTH = 0.02
 """Share by which many more labels than `TEACHERS` grow before the suggestions are fitted again."""
 _prepared = WeakKeyDictionary[Space, Tensor]()
-_taught = WeakKeyDictionary[Space, tuple[Labels, Space, Solution]]()
+_taught = WeakKeyDictionary[Space, tuple[Labels, Callable[[Tensor], Tensor]]]()
 
 
 class Offer(NamedTuple):
@@ -141,10 +141,23 @@ def _scorer(space: Space, labels: Labels, fewest: int) -> Callable[[Tensor], Ten
     last = _taught.get(space)
     if last is None or not _teach_alike(last[0], labels):
         local = with_best_locality(space, labels, teachers)
-        last = _taught[space] = labels, local, solve_classes(local, labels, teachers)
-    _, local, solution = last
+        last = _taught[space] = labels, _remembering(local, solve_classes(local, labels, teachers), labels)
+    return last[1]
+
+
+def _remembering(space: Space, solution: Solution, labels: Labels) -> Callable[[Tensor], Tensor]:
+    """Return a `_scorer` that scores each image once. One grid after another asks for nearly the same."""
     taught = torch.from_numpy(np.isin(np.arange(len(labels.classes)), labels.index[solution.support.numpy()]))
-    return lambda rows: solution.scores(local, rows).where(taught, -torch.inf)
+    scored = dict[int, NDArray[np.float32]]()
+
+    def scores(rows: Tensor) -> Tensor:
+        if new := [row for row in rows.tolist() if row not in scored]:
+            found = solution.scores(space, torch.tensor(new)).where(taught, -torch.inf)
+            scored.update(zip(new, found.numpy(), strict=True))
+        wanted = np.array([scored[row] for row in rows.tolist()], np.float32)
+        return torch.from_numpy(wanted).reshape(-1, len(taught))
+
+    return scores
 
 
 def _teach_alike(earlier: Labels, labels: Labels) -> bool:

@@ -131,7 +131,7 @@ def correction(held: HeldOut, before: Labels, after: Labels) -> Solution:
     rows = in_turns(after.index)
     new[rows] = _targets(after, rows).float()
     others = held.rows[~torch.isin(held.rows, changed)]
-    near = others[space.kernel(changed, others).amax(0).argsort(descending=True)[:NEAR]]
+    near = others[space.kernel(others, changed).amax(1).argsort(descending=True)[:NEAR]]
     targets = torch.cat([new[changed] - old[changed], torch.zeros(len(near), len(after.classes))])
     ridge = ridge_for(len(rows), len(after.classes), space.locality)
     return solve(space, torch.cat([changed, near]), targets, ridge)

@@ -1,9 +1,11 @@
 """The objects whose class depends on whether the surroundings count. Their labels show which is right."""
 
+import time
+
 import numpy as np
 
 from stopgrad.classifiers import surroundings
-from stopgrad.classifiers.choice import TEACHERS, TYPICAL
+from stopgrad.classifiers.choice import GROWTH, TEACHERS, TYPICAL
 from stopgrad.classifiers.labels import RANDOM, RESERVED, Ints
 from stopgrad.classifiers.ridge import in_turns
 from stopgrad.jobs.describing.describer import Describer
@@ -14,6 +16,8 @@ CANDIDATES, MORE = 3000, 8
 """Most objects that are compared, and how many are embedded for this each time."""
 SHARE = 4
 """One of so many chosen objects is such a question."""
+MANY, PAUSE = 500, 10.0
+"""With more labels, weighing them all takes seconds. A few new ones then wait for a pause of this length."""
 
 
 class Questions:
@@ -22,13 +26,18 @@ class Questions:
     def __init__(self, describer: Describer, known: KnownLabels) -> None:
         self.describer, self.description = describer, describer.choose(known)
         self._known: KnownLabels | None = None
+        self._latest = known, time.monotonic()
         self._disputed = np.empty(0, np.int64)
 
     def is_due(self, known: KnownLabels | None) -> bool:
         """Whether there are labels that `renew` has not seen, and that have a say."""
         if known is None or self.description.evidence is None:
             return False
-        return self._known is None or known.changes_since(self._known) > 0
+        if known is not self._latest[0]:
+            self._latest = known, time.monotonic()
+        count = int(known.labels.known.sum())
+        may_wait = GROWTH * count if count > MANY and time.monotonic() < self._latest[1] + PAUSE else 0
+        return self._known is None or known.changes_since(self._known) > may_wait
 
     def renew(self, known: KnownLabels) -> bool:
         """Take in new labels. Return False if they call for the other description."""

@@ -200,7 +200,7 @@ class Labelling:
     def next_task(self, known: KnownLabels) -> Task | None:
         """Return what to compute first. Last come the full vectors that the accuracy depends on."""
         task, pool = self.supply.next_task(known), self.pool
-        if task is None and self._can_score(known, pool):
+        if task is None and pool.cheap is not None and self._can_score(known, pool):
             return self.supply.in_full(self._preview_for(known, pool).uncertain)
         return task
 
