@@ -12,6 +12,8 @@ from stopgrad.cli.options import (
     Control,
     DataSets,
     Device,
+    EncoderTime,
+    EncoderWeights,
     Folder,
     Measurements,
     Objects,
@@ -64,16 +66,8 @@ def label(
     surroundings: Surroundings = None,
     measurements: Measurements = None,
     quiet: Quiet = False,
-    time: Annotated[
-        str | None, typer.Option(help="Time limit, such as 90s, 20m or 2h. It applies to making the encoder.")
-    ] = None,
-    weights: Annotated[
-        list[str] | None,
-        typer.Option(
-            help="Pretrained weights: hf:OWNER/NAME, pretrained, a run, or a file or folder. "
-            "The encoder is made from them, as by adapt."
-        ),
-    ] = None,
+    time: EncoderTime = None,
+    weights: EncoderWeights = None,
     classifier: Annotated[
         str | None,
         typer.Option(

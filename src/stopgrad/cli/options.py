@@ -76,6 +76,16 @@ Treatment = Annotated[
         help="Column of the plate map in which replicates agree. Repeatable. Default: all that matter.",
     ),
 ]
+EncoderTime = Annotated[
+    str | None, typer.Option(help="Time limit, such as 90s, 20m or 2h. It applies to making the encoder.")
+]
+EncoderWeights = Annotated[
+    list[str] | None,
+    typer.Option(
+        help="Pretrained weights: hf:OWNER/NAME, pretrained, a run, or a file or folder. "
+        "The encoder is made from them, as by adapt."
+    ),
+]
 Question = Annotated[
     str | None,
     typer.Option(
