@@ -7,6 +7,7 @@ from sklearn.metrics import average_precision_score
 
 from stopgrad.data.plates.design import Roles, design_of
 from stopgrad.data.plates.wells import Well
+from stopgrad.screening.accidents import Accidents
 from stopgrad.screening.curves import curve_of, z_prime
 from stopgrad.screening.difference import chance_above_zero, p_value
 from stopgrad.screening.hits import Screen
@@ -146,7 +147,7 @@ def test_two_wells_with_unlike_accidents_are_no_hit():
         ([28, 67], [], "hit"),
         ([28, 67], [3, 40, 53, 80], "candidate"),
         ([28, 67], [31], "hit"),
-        ([28, 33], [31], "candidate"),
+        ([28, 33], [26, 31], "candidate"),
     ],
 )
 def test_two_wells_with_the_accident_of_other_wells_are_no_hit(pair, unlucky, verdict):
@@ -154,7 +155,29 @@ def test_two_wells_with_the_accident_of_other_wells_are_no_hit(pair, unlucky, ve
     drugs[np.isin(COLUMNS, (0, 11))], drugs[pair] = "DMSO", "x"
     values = noise(0)
     values[pair + unlucky] += 2 * EFFECT
-    assert rows_of(layout(drugs), values)["x"]["verdict"] == verdict
+    row = rows_of(design := layout(drugs), values)["x"]
+    assert row["verdict"] == verdict
+    assert row["accidents"] == [design.names[well] for well in unlucky if verdict == "candidate"]
+
+
+@pytest.mark.parametrize("width", [1, WIDTH])
+def test_a_clear_hit_outlasts_a_stray_neighbour_and_whatever_happens_on_another_plate(width):
+    drugs = np.where(
+        np.isin(COLUMNS, (0, 1, 11)), "DMSO", np.char.add("d", (ROWS * 3 + (COLUMNS - 2) // 3).astype(str))
+    )
+    both = np.r_[drugs, np.where(drugs == "DMSO", "DMSO", np.char.add("other ", drugs))]
+    sizes = 5.0 * (both == "d7")
+    sizes[[32, *range(96 + 2, 192, 7)]] = 3
+    values = noise(0, 192)[:, :width] + sizes[:, None] * (EFFECT if width > 1 else 4)
+    assert "d7" in named("hit", layout(both, "pq"), values)
+
+
+def test_plain_scatter_and_a_look_of_another_kind_are_no_accidents():
+    is_treated, groups = np.arange(96) < 2, np.where(np.arange(96) < 2, 0, -1)
+    slight = noise(0)[:, :1] + 3 * is_treated[:, None]
+    unlike = noise(0) + is_treated[:, None] * EFFECT + (np.arange(96) == 50)[:, None] * 6 * np.roll(EFFECT, 7)
+    for values in (slight, unlike):
+        assert Accidents.of(values, is_treated, np.arange(96) > 50, groups).chance() == 0
 
 
 def test_compounds_that_act_alike_in_all_their_wells_are_no_accidents():
@@ -174,6 +197,13 @@ def test_a_small_difference_of_one_row_is_no_hit(wells, size, verdict):
         "x"
     ]
     assert (row["verdict"], row["position"]) == (verdict, "rows" * (verdict == "position"))
+
+
+def test_empty_wells_and_other_plates_show_nothing_about_a_row():
+    drugs = np.full(192, "DMSO", object)
+    drugs[26:30], drugs[30:33], drugs[96 + 26 : 96 + 30] = "x", "empty", "y"
+    values = noise(0, 192) + 0.5 * (drugs == "x")[:, None] * EFFECT
+    assert rows_of(layout(drugs, "pq"), values)["x"]["verdict"] == "position"
 
 
 def test_a_gradient_is_named_and_hides_no_hit():

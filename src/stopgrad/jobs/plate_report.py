@@ -83,5 +83,8 @@ def about_hits(design: Design, cited: Citations, test: str) -> str:
         "for gradients across the plate, and for the effects of rows, columns, regions and the edge that "
         "other compounds showed, and the larger p-value was kept. Controls more than four times as far from "
         "their median as usual were left out if significant. A hit had a false discovery rate of at most 5 % "
-        f"({cited('benjamini1995fdr')}), and still differed without its farthest well."
+        f"({cited('benjamini1995fdr')}), and still differed without its farthest well. If single other "
+        "wells had the same look, Fisher's test had to find it more often among the replicates. Replicates "
+        "in one row or column without other compounds had to be twice as far from the controls' mean as a "
+        "usual control."
     )

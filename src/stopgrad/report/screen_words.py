@@ -8,7 +8,7 @@ from stopgrad.data.usual_names import counted, some
 
 MEANINGS = {
     "hit": "differs from the controls in several wells, beyond what its place on the plate does",
-    "candidate": "differs in one well only, or as untreated wells do by accident; it needs more replicates",
+    "candidate": "differs in one well only, or as other wells do by accident; it needs more replicates",
     "position": "differs from the controls, but its place on the plate may be the cause",
     "sparse": "has less than half as many cells or fields as the controls, so its test says little",
     "within the classifier's errors": "differs by no more than counting and the classifier may err",
@@ -42,8 +42,10 @@ def conclusions(tested: Sequence[JsonObject], noun: str, outliers: Sequence[str]
     for verdict, words in said.items():
         if names := named(verdict):
             yield f"{words}: {some(names, 5)}."
+    for one in [one for one in tested if one["accidents"]][:5]:
+        yield f"{one['treatment']} looks like {some(one['accidents'], 5)}, which no treatment explains."
     if outliers:
-        yield f"Controls that are far from all others were left out of the tests: {some(outliers, 8)}."
+        yield f"These are far from all other controls, and do not count among them: {some(outliers, 8)}."
 
 
 def treatment_table(tested: Sequence[JsonObject], noun: str) -> list[list[str]]:

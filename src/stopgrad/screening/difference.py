@@ -13,7 +13,7 @@ from scipy.linalg import cholesky, null_space, solve_triangular
 from scipy.special import ndtr, stdtr
 
 from stopgrad.screening.position import UNKNOWN
-from stopgrad.screening.profiles import Floats, Ints, Mask
+from stopgrad.screening.profiles import Floats, Mask
 
 RIDGE = 3.0
 """A component counts by half if its variance is this multiple of the median."""
@@ -21,8 +21,6 @@ CONFIRMED = 0.05
 """The level at which the other replicates must agree with the farthest."""
 ALIKE = 0.4
 """The least cosine between the farthest replicate and the others. Two accidents are seldom so alike."""
-WIDEST = 30.0
-"""The same as `RIDGE`, when wells are sought that look like a treatment's."""
 FAR, ACCIDENT = 4.0, 0.01
 """An outlier is so many times as far from the controls as their median, and significant at this level."""
 
@@ -81,33 +79,13 @@ def is_replicated(values: Floats, is_treated: Mask, plates: Floats, variances: F
         return False
     # all wells differ in the directions in which the controls do, so these show no agreement
     pair = np.stack([values[farthest], values[rest & is_treated].mean(0)])
-    pair = _damped(pair, values[~is_treated], RIDGE, 0.5)
+    pair = damped(pair, values[~is_treated], RIDGE, 0.5)
     if pair[0] @ pair[1] <= ALIKE * np.linalg.norm(pair, axis=1).prod():
         return False
     return p_value(values[rest], is_treated[rest], plates[rest], np.diag(variances[rest])) <= CONFIRMED
 
 
-def along_effect(values: Floats, treated: Ints, controls: Ints) -> Floats:
-    """Return how far each well goes the way of the ``treated`` ones: 0 like the controls, and 1 like these.
-
-    The ``values`` must be differences from the controls. Their very widest directions count less.
-    """
-    along = values @ _damped(values[treated].mean(0), values[controls], WIDEST, 1)
-    return np.asarray(along / max(along[treated].mean(), 1e-300))
-
-
-def chance_of_accident(treated: Floats, others: Floats) -> float:
-    """Return the chance that the treated wells have an accident that others have too; 0 if none has.
-
-    Both are as from `along_effect`. This is Fisher's test for the wells that go more than half the way.
-    """
-    from scipy.stats import hypergeom  # slow to import
-
-    own, more = np.sum(treated > 0.5), np.sum(others > 0.5)
-    return float(hypergeom.sf(own - 1, len(treated) + len(others), own + more, len(treated))) if more else 0.0
-
-
-def _damped(vectors: Floats, controls: Floats, ridge: float, power: float) -> Floats:
+def damped(vectors: Floats, controls: Floats, ridge: float, power: float) -> Floats:
     """Shrink the vectors along the axes of the controls whose variance exceeds ``ridge`` times the median."""
     _, lengths, axes = np.linalg.svd(controls, full_matrices=False)
     damping = 1 - (1 + lengths**2 / max(ridge * np.median(lengths**2), 1e-300)) ** -power

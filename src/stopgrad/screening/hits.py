@@ -16,9 +16,10 @@ import numpy as np
 from numpy.typing import NDArray
 from scipy.linalg import block_diag
 
-from stopgrad.data.plates.design import CONTROL, POSITIVE, TREATED, Design
+from stopgrad.data.plates.design import CONTROL, EMPTY, POSITIVE, TREATED, Design
 from stopgrad.data.plates.wells import plate_shape
-from stopgrad.screening.difference import along_effect, chance_of_accident, is_replicated, outliers, p_value
+from stopgrad.screening.accidents import Accidents
+from stopgrad.screening.difference import CONFIRMED, is_replicated, outliers, p_value
 from stopgrad.screening.position import CAUSES, PEERS, Positions
 from stopgrad.screening.profiles import (
     Floats,
@@ -39,8 +40,6 @@ EXPLAINS = 0.25
 """From this share of a difference on, the position is named as a cause."""
 APART = 2.0
 """The least distance of a hit that lies in one row or column, if no other compounds show what that does."""
-QUIET = 0.25
-"""Wells with less than this share of an effect do not have it."""
 HIT, CANDIDATE, POSITION, SAME = "hit", "candidate", "position", "no difference shown"
 FEW_CONTROLS, SPARSE, WITHIN_ERRORS = "too few controls", "sparse", "within the classifier's errors"
 VERDICTS = (HIT, CANDIDATE, POSITION, SPARSE, WITHIN_ERRORS, FEW_CONTROLS, SAME)
@@ -58,6 +57,7 @@ class Tested(TypedDict):
         mean_average_precision: how well its wells find each other among the controls.
         position: "rows", "columns", "edge" or "region" if that may explain some of the difference, or "".
         explained: the share of the difference that is expected from the places of the wells.
+        accidents: the other wells with its look, if these make it a mere candidate.
     """
 
     treatment: str
@@ -71,18 +71,26 @@ class Tested(TypedDict):
     mean_average_precision: float | None
     position: str
     explained: float | None
+    accidents: list[str]
 
 
 Row = TypeVar("Row", bound=Tested)
 
 
 class _PValues(NamedTuple):
-    """The p-values as the wells are, beside their places, and beside the accidents of other wells."""
+    """The p-values as the wells are, and beside their places."""
 
     plain: float
     placed: float
-    accident: float
     is_replicated: bool
+
+
+class _Accidental(NamedTuple):
+    """The chance of an accident, whether the replicates and their line allow a hit, and who else has it."""
+
+    p: float
+    may_be_hit: bool
+    wells: list[str]
 
 
 @dataclass(frozen=True, eq=False)
@@ -165,22 +173,25 @@ class Screen:
         tests = {name: test for name in self.replicates if (test := self._test(self.usable(name)))}
         plain = adjusted([test.plain for test in tests.values()])
         both = adjusted([max(test.plain, test.placed) for test in tests.values()])
-        every = adjusted([max(test.plain, test.placed, test.accident) for test in tests.values()])
         rows = {name: self._described(name) for name in self.replicates}
+        accidents = {
+            name: self._accidents(name) if q <= risk and test.is_replicated else _Accidental(0, False, [])
+            for (name, test), q in zip(tests.items(), both, strict=True)
+        }
+        every = adjusted([max(test.plain, test.placed, accidents[name].p) for name, test in tests.items()])
         for (name, test), alone, q, strictest in zip(tests.items(), plain, both, every, strict=True):
-            row = rows[name]
+            row, wells = rows[name], self.usable(name)
             row["p"], row["q"] = max(test.plain, test.placed), float(q)
-            if q <= risk:
-                row["verdict"] = HIT if test.is_replicated and strictest <= risk else CANDIDATE
-            else:
+            if q > risk:
                 row["verdict"] = POSITION if alone <= risk else SAME
+            elif accidents[name].may_be_hit and (strictest <= risk or not accidents[name].wells):
+                row["verdict"] = HIT
+            else:
+                row["verdict"], row["accidents"] = CANDIDATE, accidents[name].wells
             if row["verdict"] != SAME:
-                row["position"], row["explained"] = self._position(self.usable(name), row["verdict"])
-            if (
-                row["verdict"] == HIT
-                and (row["distance"] or np.inf) < APART
-                and (line := self._own_line(name))
-            ):
+                row["position"], row["explained"] = self._position(wells, row["verdict"])
+            is_slight = row["verdict"] == HIT and (row["distance"] or np.inf) < APART
+            if is_slight and (line := self._own_line(name)):
                 row["verdict"], row["position"] = POSITION, line
         for row in rows.values():
             if row["verdict"] in (SAME, FEW_CONTROLS) and row["of_controls"] < FEW:
@@ -202,7 +213,7 @@ class Screen:
             wells=[self.design.names[well] for well in every],
             of_controls=images / self.images[controls].mean() if len(controls) else float(images > 0),
             distance=_or_none(distance), mean_average_precision=_or_none(precision),
-            p=None, q=None, position="", explained=None,
+            p=None, q=None, position="", explained=None, accidents=[],
         )  # fmt: skip
 
     @cached_property
@@ -263,29 +274,35 @@ class Screen:
         return _PValues(
             p_value(values, is_treated, plates, np.diag(variances)),
             p_value(placed, is_treated, plates[:, :0], covariance),
-            self._accident(treated, controls),
             is_replicated(values, is_treated, plates, variances),
         )
 
-    def _accident(self, treated: Ints, controls: Ints) -> float:
-        """Return `chance_of_accident`, among all controls and the wells whose replicates are like these.
+    def _accidents(self, treatment: str) -> _Accidental:
+        """Ask whether other wells of a treatment's plates have its look by accident."""
+        treated = self.usable(treatment)
+        wells = np.flatnonzero(self._is_on_plates_of(treated) & (np.array(self.design.kinds) != EMPTY))
+        found = Accidents.of(
+            self.profiles[wells], np.isin(wells, treated), self.is_control[wells], self._groups[wells]
+        )
+        shared = [lines[wells] == lines[treated[0]] for lines in self._places if not np.ptp(lines[treated])]
+        in_line = max(map(found.chance, shared), default=0) if not np.ptp(self.parts[treated]) else 0
+        names = [self.design.names[well] for well in wells[found.has_look & found.is_other]]
+        return _Accidental(found.chance(), in_line <= CONFIRMED, names)
 
-        If the treated wells share a row or a column, it is also taken within that, and the larger one counts.
-        """
-        if len(treated) < 2:
-            return 0.0
-        along = along_effect(self.profiles, treated, controls)
-        is_other = self.is_usable & (np.array(self.design.kinds) == CONTROL)
-        for wells in map(self.usable, self.replicates):
-            if len(wells) > 1 and wells[0] != treated[0]:
-                is_other[wells] = (along[wells].sum() - along[wells]) / (len(wells) - 1) < QUIET
-        within = [lines == lines[treated[0]] for lines in self._places if not np.ptp(lines[treated])]
-        return max(chance_of_accident(along[treated], along[is_other & one]) for one in (True, *within))
+    @cached_property
+    def _groups(self) -> Ints:
+        """The number (W,) of each well's treatment, or -1 for a control."""
+        numbers = np.unique(self.design.treatments, return_inverse=True)[1]
+        return np.where(np.array(self.design.kinds) == CONTROL, -1, numbers)
+
+    def _is_on_plates_of(self, wells: Ints) -> Mask:
+        return np.asarray(self.is_usable & np.isin(self.parts, self.parts[wells]))
 
     def _own_line(self, treatment: str) -> str:
         """Return "rows" or "columns" if one has most wells of a treatment, and too few of other compounds."""
         wells = self.usable(treatment)
-        is_other = self.is_usable & ~self.is_control & (self._series != self._series[wells[0]])
+        is_other = self._is_on_plates_of(wells) & (np.array(self.design.kinds) == TREATED)
+        is_other &= self._series != self._series[wells[0]]
         for cause, lines in zip(CAUSES, self._places, strict=False):
             is_there = lines == np.bincount(lines[wells]).argmax()
             if 2 * is_there[wells].sum() > len(wells) and np.sum(is_there & is_other) < PEERS:
