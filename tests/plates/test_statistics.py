@@ -7,6 +7,7 @@ from sklearn.metrics import average_precision_score
 
 from stopgrad.data.plates.design import Roles, design_of
 from stopgrad.data.plates.wells import Well
+from stopgrad.report.screen_words import conclusions
 from stopgrad.screening.accidents import Accidents
 from stopgrad.screening.curves import curve_of, z_prime
 from stopgrad.screening.difference import chance_above_zero, p_value
@@ -158,6 +159,8 @@ def test_two_wells_with_the_accident_of_other_wells_are_no_hit(pair, unlucky, ve
     row = rows_of(design := layout(drugs), values)["x"]
     assert row["verdict"] == verdict
     assert row["accidents"] == [design.names[well] for well in unlucky if verdict == "candidate"]
+    said = f"x may be an accident: the same change is in {design.names[unlucky[0]] if unlucky else ''}"
+    assert (said in " ".join(conclusions([row], "object", []))) == (verdict == "candidate")
 
 
 @pytest.mark.parametrize("width", [1, WIDTH])

@@ -43,9 +43,9 @@ def conclusions(tested: Sequence[JsonObject], noun: str, outliers: Sequence[str]
         if names := named(verdict):
             yield f"{words}: {some(names, 5)}."
     for one in [one for one in tested if one["accidents"]][:5]:
-        yield f"{one['treatment']} looks like {some(one['accidents'], 5)}, which no treatment explains."
+        yield f"{one['treatment']} may be an accident: the same change is in {some(one['accidents'], 5)}."
     if outliers:
-        yield f"These are far from all other controls, and do not count among them: {some(outliers, 8)}."
+        yield f"Controls that are far from all others, and were not used as controls: {some(outliers, 8)}."
 
 
 def treatment_table(tested: Sequence[JsonObject], noun: str) -> list[list[str]]:

@@ -10,7 +10,7 @@ from typing import NamedTuple
 import numpy as np
 
 from stopgrad.screening.difference import ALIKE, damped
-from stopgrad.screening.profiles import Floats, Mask, cosines
+from stopgrad.screening.profiles import Floats, Ints, Mask, cosines
 
 WIDEST = 30.0
 """A direction counts by half if the controls' variance along it is this multiple of their median."""
@@ -28,7 +28,7 @@ class Accidents(NamedTuple):
     has_look: Mask
 
     @classmethod
-    def of(cls, profiles: Floats, is_treated: Mask, is_control: Mask, groups: np.ndarray) -> "Accidents":
+    def of(cls, profiles: Floats, is_treated: Mask, is_control: Mask, groups: Ints) -> "Accidents":
         """Look among the controls, and among the wells whose replicates lack the effect.
 
         Args:
@@ -37,12 +37,14 @@ class Accidents(NamedTuple):
             is_control: (W,), without the outliers.
             groups: (W,), the number of each well's treatment; -1 for all controls.
         """
-        profiles = damped(profiles, profiles[is_control], WIDEST, 0.5)
+        from scipy.stats import median_abs_deviation  # slow to import
+
+        profiles = damped(profiles, profiles[is_control], WIDEST)
         effect = profiles[is_treated].mean(0)
         along = profiles @ effect / max(effect @ effect, 1e-300)
         sums, counts = (np.bincount(groups + 1, one)[groups + 1] for one in (along, None))
         is_other = (groups < 0) | (~is_treated & (sums - along < QUIET * (counts - 1)) & (counts > 1))
-        scatter = np.median(np.abs(along[is_other] - np.median(along[is_other]))) / 0.6745
+        scatter = median_abs_deviation(along[is_other], scale="normal")
         is_alike = (along > CLEAR * scatter) & (cosines(profiles, effect[None])[:, 0] > ALIKE)
         return cls(is_treated, is_other, (along > HALF) & (is_treated | (is_other & is_alike)))
 
@@ -51,9 +53,6 @@ class Accidents(NamedTuple):
         from scipy.stats import hypergeom  # slow to import
 
         is_other = self.is_other & among
-        treated, own, more = (
-            self.is_treated.sum(),
-            self.has_look[self.is_treated].sum(),
-            self.has_look[is_other].sum(),
-        )
+        own, more = self.has_look[self.is_treated].sum(), self.has_look[is_other].sum()
+        treated = self.is_treated.sum()
         return float(hypergeom.sf(own - 1, treated + is_other.sum(), own + more, treated)) if more else 0.0

@@ -79,16 +79,16 @@ def is_replicated(values: Floats, is_treated: Mask, plates: Floats, variances: F
         return False
     # all wells differ in the directions in which the controls do, so these show no agreement
     pair = np.stack([values[farthest], values[rest & is_treated].mean(0)])
-    pair = damped(pair, values[~is_treated], RIDGE, 0.5)
+    pair = damped(pair, values[~is_treated], RIDGE)
     if pair[0] @ pair[1] <= ALIKE * np.linalg.norm(pair, axis=1).prod():
         return False
     return p_value(values[rest], is_treated[rest], plates[rest], np.diag(variances[rest])) <= CONFIRMED
 
 
-def damped(vectors: Floats, controls: Floats, ridge: float, power: float) -> Floats:
+def damped(vectors: Floats, controls: Floats, ridge: float) -> Floats:
     """Shrink the vectors along the axes of the controls whose variance exceeds ``ridge`` times the median."""
     _, lengths, axes = np.linalg.svd(controls, full_matrices=False)
-    damping = 1 - (1 + lengths**2 / max(ridge * np.median(lengths**2), 1e-300)) ** -power
+    damping = 1 - (1 + lengths**2 / max(ridge * np.median(lengths**2), 1e-300)) ** -0.5
     return np.asarray(vectors - vectors @ axes.T * damping @ axes)
 
 

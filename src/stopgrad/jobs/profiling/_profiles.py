@@ -94,11 +94,8 @@ class Profiles:
         """A row for each treatment."""
         table: dict[str, list[Any]] = {}
         for row in self.tested:
-            for key, value in {
-                **row,
-                "wells": " ".join(row["wells"]),
-                "accidents": " ".join(row["accidents"]),
-            }.items():
+            joined = {"wells": " ".join(row["wells"]), "accidents": " ".join(row["accidents"])}
+            for key, value in {**row, **joined}.items():
                 table.setdefault(key, []).append(_short(value) if isinstance(value, float) else value or None)
         wells = [self.screen.replicates[row["treatment"]].tolist() for row in self.tested]
         return table | self.plate.shared_columns(wells, list(table))
